@@ -128,6 +128,9 @@ EXCUSED = {
     "service logs": _QUERY,
     "service create-nfs": _DISKS,
     "support": _QUERY,
+    **dict.fromkeys(
+        ("fence watchdog enable", "fence watchdog disable"), "it needs three nodes with watchdogs"
+    ),
     "service reload": "it needs a server that can reload, and these services are scripts",
     **dict.fromkeys(("replica adopt", "replica mirror", "replica promote", "replica reseed"), _DATA),
     **dict.fromkeys(

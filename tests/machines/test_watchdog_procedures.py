@@ -1,9 +1,10 @@
-"""The manual's procedures for watchdog modules and for the sbd daemon, through reboots of one emulated machine."""
+"""The manual's procedures for watchdogs and for the sbd daemon, through reboots of emulated machines."""
 
 import json
 
 import pytest
 from tests.machines.conftest import boot_storage_lab
+from tests.machines.test_watchdog_fencing import SCRIPT
 
 from standfast.devtools.emulated.hardware import Watchdog
 from standfast.devtools.emulated.storage_lab import DISK, Machine
@@ -18,6 +19,22 @@ CONF = """<cluster name="shop" config_version="1">
   </clusternodes>
   <fencedevices><fencedevice name="d" {device}/></fencedevices>
 </cluster>"""
+THREE_NODES = """<cluster name="shop" config_version="1">
+  <totem token="20000"/><fence_daemon post_join_delay="600"/>
+  <clusternodes>
+    <clusternode name="vapp1" nodeid="1"/><clusternode name="vapp2" nodeid="2"/><clusternode name="vapp3" nodeid="3"/>
+  </clusternodes>
+  <!-- Emulated machines stall for seconds. The command keeps the timeout of this unused device. -->
+  <fencedevices><fencedevice name="watchdog" agent="fence_watchdog" watchdog_timeout="20"/></fencedevices>
+  <rm>
+    <failoverdomains><failoverdomain name="pair" restricted="1" ordered="1" nofailback="1">
+      <failoverdomainnode name="vapp1" priority="1"/><failoverdomainnode name="vapp2" priority="2"/>
+    </failoverdomain></failoverdomains>
+    <service name="web" domain="pair" autostart="0"><script name="app" file="/etc/app"/></service>
+  </rm>
+</cluster>"""
+ALL_ONLINE = '[ "$(clustat | grep -c rgmanager)" = 3 ]'
+WATCHDOG_STATE = "/sys/class/watchdog/watchdog0/state"
 UUID = "0b5e7a52-6f3c-4d0e-9a41-2c8d1e7f5b90"
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 IS_QUORATE = "systemctl -q is-active standfastd; clustat -Q"
@@ -44,6 +61,56 @@ def hang_until_reset(node: Machine) -> None:
     """Suspend the daemon and its watcher, so that only the watchdog can reset the machine."""
     node.wait_until(FIND_WATCHER)
     reset_and_await_quorum(node, f"kill -STOP $({FIND_DAEMON}) $({FIND_WATCHER})")
+
+
+def test_one_command_enables_fencing_with_softdog() -> None:
+    enable = "standfast fence watchdog enable --yes"
+    with boot_storage_lab(3, (), Watchdog.NONE) as lab:
+        one, two, three = lab.machines
+
+        def count_resets() -> list[int]:
+            return [
+                lab.read_console_output(node.name).count("Initiating system reboot") for node in lab.machines
+            ]
+
+        lab.shell_on_all(
+            "cat >/etc/app; chmod 755 /etc/app",
+            data=SCRIPT.encode(),
+        )
+        lab.start_cluster(THREE_NODES)
+        three.wait_until(ALL_ONLINE)
+        started = one.shell("clusvcadm -e web -m vapp1 >&2; stat -c %y /run/app")
+
+        two.shell("modprobe softdog soft_noboot=1")
+        refusal = three.run(enable)
+        assert (refusal.returncode, "soft_noboot" in refusal.stderr) == (1, True), refusal
+        two.shell("modprobe -r softdog")
+        # Under emulation, a watcher can take longer to start than an update waits.
+        print(three.shell(f"{enable} || {enable}"))
+        assert lab.shell_on_all(f"sync -f /; cat {WATCHDOG_STATE}") == ["active"] * 3
+        assert one.shell("stat -c %y /run/app") == started
+
+        # A hang, and the boot that follows it.
+        one.shell(f"kill -STOP $({FIND_DAEMON}) $({FIND_WATCHER}) $(pgrep -x corosync)")
+        two.wait_until("test -e /run/app")
+        assert count_resets() == [1, 0, 0]
+        one.wait_until(f"grep -x active {WATCHDOG_STATE}; {ALL_ONLINE}")
+
+        # An ordinary reboot.
+        boot_id = three.shell(
+            f"{BOOT_ID}; systemd-run -q --on-active=2 --timer-property=AccuracySec=1ms systemctl reboot"
+        )
+        three.wait_until(f'[ "$({BOOT_ID})" != {boot_id} ]; grep -x active {WATCHDOG_STATE}; {ALL_ONLINE}')
+
+        # A partition, in which the owner cannot stop its service.
+        two.shell("touch /run/stuck")
+        lab.disconnect_network(two.name)
+        one.wait_until("test -e /run/app")
+        assert count_resets() == [1, 1, 0]
+        lab.switch_off(two.name)
+
+        three.shell("standfast fence watchdog disable --yes")
+        one.wait_until(f"grep -x inactive {WATCHDOG_STATE}; test -e /run/app")
 
 
 def test_watchdog_modules_are_loaded_again_after_a_reset() -> None:

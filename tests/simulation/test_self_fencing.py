@@ -1,10 +1,12 @@
 """fence_disk and watchdog leases in virtual time."""
 
 import pytest
+from msgspec.structs import replace
 
 from standfast.cluster.fencing.fence_lease import LeaseNegotiator
 from standfast.cluster.state import FenceIntentRequest
-from standfast.conf.fencing.self_fencing import find_plan
+from standfast.conf.fencing.self_fencing import compute_full_wait_s, find_plan
+from standfast.devtools.simulation.chronicle import FenceEnded
 from standfast.devtools.simulation.faults.fault import ChangeFenceDisks
 from standfast.devtools.simulation.faults.fault_effects import inject_fault
 from standfast.devtools.simulation.run import ScenarioFamily, run_seed, simulate_until_settled
@@ -59,12 +61,60 @@ def test_slow_log_is_not_flooded_and_a_late_grant_counts() -> None:
     leases = LeaseNegotiator()
     first = leases.request_lease(one, 1000)
     assert leases.request_lease(one, 9000) is None  # the first has not been delivered
-    assert leases.handle_entry(one, 1, first) is None
+    assert leases.handle_entry(one, 1, first, 9000) is None
     sent = []
     for second in range(10, 25):
         if request := leases.request_lease(one, second * 1000):
-            leases.handle_entry(one, 1, request)
+            leases.handle_entry(one, 1, request, second * 1000)
             sent.append(second)
     assert (sent, leases.build_order(one).lease.peers_ms) == ([10, 12, 16, 20, 24], 0)
-    leases.handle_entry(one, 2, LeaseNegotiator().handle_entry(two, 1, first))
+    leases.handle_entry(one, 2, LeaseNegotiator().handle_entry(two, 1, first, 25_000), 25_000)
     assert leases.build_order(one).lease.peers_ms == 1000
+
+
+def test_wait_counts_from_the_last_lease_request() -> None:
+    with World(Scenario(seed=1, nodes=3, fence_disks=())) as world:
+        assert simulate_until_settled(world) == []
+        advance(world, 10)
+        plan, lost_ms = find_plan(world.machines[3].disk, 3), world.time.now_ms
+        world.power_off(world.machines[3])
+        advance(world, 60)
+        (ended,) = (step for step in world.chronicle if isinstance(step, FenceEnded) and step.at_ms > lost_ms)
+    assert plan.reset_ms - plan.lease_ms // 4 <= ended.at_ms - lost_ms <= plan.reset_ms + 1100
+
+
+@pytest.fixture(scope="module")
+def loss() -> tuple:
+    """The last request of node 3, and the other two nodes while they fence it."""
+    with World(Scenario(seed=1, nodes=3, fence_disks=())) as world:
+        assert simulate_until_settled(world) == []
+        request = LeaseNegotiator().request_lease(world.machines[3].daemon.participant, 1)
+        world.power_off(world.machines[3])
+        advance(world, 15)
+        one, two = (world.machines[n].daemon.participant for n in (1, 2))
+    return request, one, two
+
+
+@pytest.mark.parametrize(
+    ("request_changes", "report_changes", "age_s"),
+    [
+        pytest.param({}, {}, 8, id="both saw the same request"),
+        pytest.param({}, {"ages_ms": ((3, 2000),)}, 2, id="the peer granted a later one"),
+        pytest.param({}, {"ages_ms": ((3, 20_000),)}, 8, id="this node granted a later one"),
+        pytest.param({}, {"ages_ms": ()}, None, id="the peer has restarted, or runs an earlier release"),
+        pytest.param({}, {"view_id": -1}, None, id="the peer may have granted one since"),
+        pytest.param({"plans": ()}, {}, None, id="the victim runs an earlier release"),
+        pytest.param({"incarnation": "earlier"}, {}, None, id="the victim may have been downgraded since"),
+    ],
+)
+def test_wait_is_shortened_only_on_the_reports_of_a_majority(
+    loss: tuple, request_changes: dict, report_changes: dict, age_s: int | None
+) -> None:
+    request, one, two = loss
+    own, peer, config = LeaseNegotiator(), LeaseNegotiator(), one.session.config
+    own.handle_entry(one, 3, replace(request, **request_changes), 100_000)
+    peer.handle_entry(two, 3, request, 500_000)
+    own.handle_entry(one, 2, replace(peer.request_lease(two, 508_000), **report_changes), 108_000)
+    full_s = compute_full_wait_s(config, 3)
+    left_s = full_s - own.compute_credit_s(one, 3, 107_000, 122_000)
+    assert left_s == (full_s - 15 if age_s is None else find_plan(config, 3).wait_s - 14 - age_s)

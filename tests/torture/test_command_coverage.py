@@ -33,7 +33,7 @@ EXCUSES = {
     ),
     "it sends the same request as a command that is among the operations": (
         "lock run, leave, constraint set, config declare, config edit, fence device add, fence device remove, /ccs, "
-        "/fence_node, service create-nfs, "
+        "/fence_node, service create-nfs, fence watchdog *, "
         "/cman_tool join, /cman_tool leave, /cman_tool version, service rename, resource move, node set, "
         "node healthcheck add, node healthcheck set, node healthcheck remove"
     ),

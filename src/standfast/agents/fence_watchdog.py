@@ -27,6 +27,16 @@ _LEASE = fence_agent.FenceOption(
     "Reset a node when its lease expires; faster, and works with a quorum device",
     content="boolean",
 )
+_LEASE_MARGIN = fence_agent.FenceOption(
+    "lease_margin",
+    "m",
+    "How long a lease outlasts a membership change, 2 to 10 s",
+    content="second",
+    default="10",
+)
+_DRIVER = fence_agent.FenceOption(
+    "driver", "d", 'With lease, let each node choose its watchdog: "hardware", or "any" to allow softdog'
+)
 
 AGENT = fence_agent.FenceAgentMetadata(
     name="fence_watchdog",
@@ -34,7 +44,7 @@ AGENT = fence_agent.FenceAgentMetadata(
     longdesc="fence_watchdog waits until a node that the cluster has lost has stopped its services or was reset by its own "
     "watchdog. Without lease, it refuses unless the node's daemon had an armed watchdog, and in clusters where a "
     "lost node may have quorum of its own.",
-    options=(_OFF, NODE, WAIT, _LEASE, WATCHDOG_TIMEOUT),
+    options=(_OFF, NODE, WAIT, _LEASE, WATCHDOG_TIMEOUT, _LEASE_MARGIN, _DRIVER),
     actions=("off", "monitor", "list", "metadata", "validate-all"),
 )
 

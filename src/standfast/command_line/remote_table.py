@@ -161,6 +161,8 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast fence device add", _edit("<device> <agent> <setting> --node --method --level --unfence")),
     ("standfast fence device set", _edit("<device> <setting> --node --method --level --unfence")),
     ("standfast fence device remove", _edit("<device> --node")),
+    ("standfast fence watchdog enable", RemoteForm(_CONFIG, "--force --yes --json", dry_run="-n")),
+    ("standfast fence watchdog disable", RemoteForm(_CONFIG, "--yes --json", dry_run="-n")),
     ("standfast link add", _edit("<setting>")),
     ("standfast link set", _edit("<number> <setting>")),
     ("standfast link remove", _edit("<number>")),

@@ -6,7 +6,7 @@ See docs/operate/fencing.md, and node/daemon/liveness.py for when a node feeds i
 from msgspec.structs import replace
 
 from standfast.conf.corosync.timers import compute_effective_token_ms
-from standfast.conf.fencing.self_fencing import find_plan, is_self_fencing
+from standfast.conf.fencing.self_fencing import compute_full_wait_s, find_plan, is_self_fencing
 from standfast.conf.model import Cluster, ClusterNode, FenceStep
 from standfast.fencing.domain import FenceDomain
 from standfast.ids import NodeId
@@ -34,17 +34,25 @@ def is_being_fenced(domain: FenceDomain, nodeid: NodeId) -> bool:
 
 
 def add_watchdog_arguments(
-    cluster: Cluster, node: ClusterNode, watchdog_ms: int, *, sender: str, boot_id: str = ""
+    cluster: Cluster,
+    node: ClusterNode,
+    watchdog_ms: int,
+    *,
+    sender: str,
+    boot_id: str = "",
+    credit_s: int = 0,
 ) -> ClusterNode:
     """Return the node with the daemon's arguments for fence_watchdog and fence_disk, which override cluster.conf.
 
     `sender` names the fencing node, or is "" if the victim's lease has not been revoked. An agent without `wait` fails.
+    `credit_s` is the part of a self-fencing node's full wait that is known to be unnecessary.
     """
     plan = find_plan(cluster, node.nodeid)
     if plan is None:
         added = {"wait": str(compute_watchdog_wait_s(cluster, watchdog_ms) or "")}
     else:
-        added = {"wait": str(plan.wait_s) if sender else ""}
+        wait_s = compute_full_wait_s(cluster, node.nodeid) - (0 if plan.disks else credit_s)
+        added = {"wait": str(max(1, wait_s)) if sender else ""}
         if plan.disks:
             added |= {
                 "devices": ",".join(disk.path for disk in plan.disks),

@@ -20,7 +20,7 @@ def describe_timeout_mismatch(state: WatcherState, plan: SelfFencingPlan) -> War
 
 
 def list_watcher_items(
-    state: WatcherState, plan: SelfFencingPlan, device: str, *, is_starting: bool
+    state: WatcherState, plan: SelfFencingPlan, device: str, *, is_starting: bool, driver: str
 ) -> Iterator[StorageItem]:
     """Yield an item for each disk of a plan and for the watchdog. While it `is_starting`, waiting is not a problem."""
     known = state.get_plan_state(plan) or PlanState(plan=plan, mailboxes=(MailboxState(),) * len(plan.disks))
@@ -64,5 +64,6 @@ def list_watcher_items(
         condition=condition.value,
         detail=warning.problem if warning else "",
         remedy=warning.remedy if warning else "",
+        driver=driver,
         timeout_ms=state.watchdog_ms,
     )

@@ -41,6 +41,7 @@ _WARNING_EVENTS = frozenset(
             "health.restored",
             "attribute.changed",
             "daemon.stalled",
+            "watchdog.expiring",
         ),
         *(
             "fence.would-fail",

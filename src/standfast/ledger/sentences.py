@@ -56,6 +56,7 @@ _EVENT_TEMPLATES = {
     "storage.blocked": "{subject} is blocked {text}",
     "storage.failed": "{subject} failed {text}",
     "daemon.stalled": "{subject}: {text}",
+    "watchdog.expiring": "{subject}: {text}",
     "replication.changed": "replication of {subject}: {text}",
     "failures.folded": "{subject}: {text}",
     "link.up": "{subject}: {text}",

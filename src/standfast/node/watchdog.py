@@ -7,9 +7,11 @@ import errno
 import fcntl
 import logging
 import os
+import re
 import socket
 import struct
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
 
@@ -18,6 +20,7 @@ from standfast.linux.waiting import retry
 
 DEFAULT_DEVICE = Path("/dev/watchdog")
 WATCHDOG_VARIABLE = "STANDFAST_WATCHDOG"
+SIMULATED_VARIABLE = "STANDFAST_SIMULATED_WATCHDOG"  # the socket that a lab machine has in place of a device
 AUTO, NONE = "auto", "none"
 TIMEOUT_S = 30  # requested timeout; the device may not support this value
 HANDOVER_S_MAX = 1.0  # longest wait for a daemon that was just killed to release the device
@@ -42,6 +45,7 @@ _SYSRQ = Path("/proc/sysrq-trigger")
 _IPMI = "IPMI"
 _IPMI_PARAMETERS = Path("/sys/module/ipmi_watchdog/parameters")
 _IPMI_RESETS = ("reset", "power_cycle", "power_off")  # values of its parameter `action`
+SOFTDOG_IDENTITY = "Software Watchdog"
 _MISC_DEVICE = (10, 130)  # /dev/watchdog, which is another name of /dev/watchdog0
 
 logger = logging.getLogger(__name__)
@@ -140,6 +144,8 @@ class DeviceWatchdog:
         for event, text in list_defects(options, identity, _read_sysfs(_IPMI_PARAMETERS / "action")):
             self.defect = text
             logger.warning(event, extra={**fields, "text": text})
+        if identity == SOFTDOG_IDENTITY:
+            self.defect = describe_softdog_defect(Path("/"))
         if _read_sysfs((_IPMI_PARAMETERS if identity == _IPMI else _locate_in_sysfs(path)) / "nowayout") in (
             "1",
             "Y",
@@ -190,6 +196,25 @@ def list_defects(options: int, identity: str, ipmi_action: str) -> Iterator[tupl
             "watchdog.stops-on-close",
             "it is disarmed when the daemon is killed, and then does not reset the machine",
         )
+
+
+def describe_softdog_defect(root: Path) -> str:
+    """Return why softdog would not reset the machine, now or after the next boot; otherwise "".
+
+    Its parameters are not in sysfs, but it logs them when it is loaded. Source: drivers/watchdog/softdog.c.
+    """
+    values: list[str] = []
+    if (root / "sys/module/softdog").exists():
+        with suppress(OSError), (root / "dev/kmsg").open("rb", buffering=0) as log:
+            os.set_blocking(log.fileno(), False)
+            while record := log.read(8192):
+                values = re.findall(r"softdog: .*soft_noboot=(\d+)", record.decode("latin-1"))[-1:] or values
+    for file in root.glob("etc/modprobe.d/*.conf"):
+        with suppress(OSError):
+            values += re.findall(
+                r"(?m)^\s*options\s+softdog\s.*soft[_-]noboot=(\d+)", file.read_text("latin-1")
+            )
+    return "softdog does not reset the machine with the option soft_noboot" if any(map(int, values)) else ""
 
 
 def open_watchdog_device(path: Path, descriptor: int | None = None) -> DeviceWatchdog:

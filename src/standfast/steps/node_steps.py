@@ -1,14 +1,17 @@
 """standfast node step: runs one step of a multi-node command on this machine."""
 
 import os
+from collections.abc import Mapping
 from typing import assert_never
 
 from msgspec import json
+from msgspec.structs import replace
 
 from standfast.command_line.declaration import Command, Invocation
 from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError, StandfastError
 from standfast.linux.control_client import send_daemon_request
+from standfast.node.fencing.watchdog_choice import inspect_watchdog
 from standfast.node.files.node_paths import NodePaths, build_node_paths
 from standfast.node.startstop.daemon_call import call_daemon, describe_call_failure
 from standfast.steps import (
@@ -52,7 +55,7 @@ def main(args: Invocation) -> int:
         text = "" if args.stdin is None else args.stdin.read(MESSAGE_BYTES_MAX + 1)
         step = node_steps.decode_step(text)
         os.umask(0o022)
-        result = _run_step(step, paths, find_name_override(args.environ))
+        result = _run_step(step, paths, args.environ)
     except (UnreadableError, UnicodeError) as error:
         text = f"invalid step ({error}); check the JSON, and that all nodes have the same release"
         result = StepResult(code="call-unreadable", error=text)
@@ -69,10 +72,12 @@ def main(args: Invocation) -> int:
     return 1 if result.error else 0
 
 
-def _run_step(step: NodeStep, paths: NodePaths, name_override: str) -> StepResult:
+def _run_step(step: NodeStep, paths: NodePaths, environ: Mapping[str, str]) -> StepResult:
+    name_override = find_name_override(environ)
     match step:
         case node_steps.Inspect():
-            return StepResult(facts=node_checks.inspect_node(paths, step, name_override))
+            facts = node_checks.inspect_node(paths, step, name_override)
+            return StepResult(facts=replace(facts, watchdog=inspect_watchdog(environ)))
         case node_steps.ProbeLinks():
             node_checks.probe_links(step)
             return StepResult()

@@ -63,6 +63,7 @@ STANDBY_REASON_SINCE = 5  # a standby has a reason
 RELOAD_SINCE = 5  # a node asks another to reload the servers of a service
 CANCELLABLE_STOP_SINCE = 5  # the nodes stay members until a full stop has stopped all services
 DEFERRAL_SINCE = 6  # a victim records why its fencing was deferred
+LEASE_AGES_SINCE = 6  # watchdog fencing counts from the last lease request of the victim
 FENCE_REPAIR_SINCE = 6  # the fencing configuration can be changed during a full stop
 REMOVAL_LEAVE_SINCE = 5  # the removal of a node excludes other changes of the membership
 NODE_MAINTENANCE_SINCE = 5  # the cluster enforces the maintenance of a node, and every unfreeze probes first

@@ -68,6 +68,7 @@ class StorageItem(Struct, frozen=True, kw_only=True, omit_defaults=True):
     votes: int = 0  # that a quorum disk currently gives to this node
     is_master: bool = False  # this node is the quorum disk's master
     timeout_ms: int = 0  # a watchdog's timeout, a fence disk's message wait, a quorum disk's eviction time
+    driver: str = ""  # of a watchdog
 
     @property
     def title(self) -> str:

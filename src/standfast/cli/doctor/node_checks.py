@@ -21,7 +21,7 @@ from standfast.cli.doctor.storage_checks import check_storage_status
 from standfast.conf.checks.remedies import REMEDIES
 from standfast.conf.fencing.fence_effects import needs_sbd_daemon
 from standfast.conf.fencing.race import has_delay
-from standfast.conf.fencing.self_fencing import find_plan
+from standfast.conf.fencing.self_fencing import find_driver_setting, find_plan
 from standfast.conf.load import LoadedConfig
 from standfast.conf.model import Cluster, is_fencing_required
 from standfast.conf.own_node import find_own_node
@@ -283,6 +283,8 @@ def check_watchdog(facts: NodeFacts) -> Iterator[Finding]:
     """Check that a watchdog exists and that the daemon uses it and sends keepalives."""
     report = facts.report
     there = ", ".join(facts.watchdog_devices)
+    if report is None and not facts.watchdog_setting and _chooses_watchdog(facts):
+        return
     if _needs_watchdog(facts) and not facts.watchdog:
         remedy = "set STANDFAST_WATCHDOG=/dev/watchdog in /etc/default/standfast, and restart the daemon"
         yield Finding(
@@ -334,6 +336,13 @@ def check_sbd_enabled(facts: NodeFacts) -> Iterator[Finding]:
     me = find_own_node(cluster, facts.wanted_name, facts.hostname)
     if me is not None and needs_sbd_daemon(cluster, me.nodeid):
         yield report_disabled_sbd()
+
+
+def _chooses_watchdog(facts: NodeFacts) -> bool:
+    if (cluster := facts.cluster) is None:
+        return False
+    me = find_own_node(cluster, facts.wanted_name, facts.hostname)
+    return me is not None and bool(find_driver_setting(cluster, me.nodeid))
 
 
 def _needs_watchdog(facts: NodeFacts) -> bool:

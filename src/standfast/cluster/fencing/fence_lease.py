@@ -1,9 +1,11 @@
 """The daemon's part of self-fencing: leases through the ordered log, and the orders for the watcher.
 
 A lease counts from the moment of its request, and no node grants a request that follows a decision to fence the requester.
-So every lease began before the fencing did.
+So every lease began before the fencing did. A majority can show that it began earlier still, which shortens the wait.
+See docs/dev/decisions/self-fencing.md.
 """
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.config.staging import find_config_request
@@ -11,7 +13,12 @@ from standfast.cluster.entry import Entry
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replication.query_entries import LeaseGranted, LeaseRequested
 from standfast.cluster.state import ClusterState, ConfigRequest
-from standfast.conf.fencing.self_fencing import explain_unsafe_lease, find_plan
+from standfast.conf.fencing.self_fencing import (
+    compute_full_wait_s,
+    explain_unsafe_lease,
+    find_plan,
+    is_self_fencing,
+)
 from standfast.fencing.keepalive_rule import Enforce, Lease
 from standfast.fencing.watchdog_wait import is_being_fenced
 from standfast.ids import NodeId
@@ -22,12 +29,21 @@ RETRY_MS_MIN, RETRY_MS_MAX = 1_000, 4_000
 _REQUESTS_MAX = 64  # requests that are remembered
 
 
+class _SeenRequest(Struct, frozen=True):
+    """A delivered request, with this node's time and configuration version at its delivery."""
+
+    request: LeaseRequested
+    at_ms: int
+    config_version: int
+
+
 class LeaseNegotiator:
     """Requests leases for this node, and grants those of the other nodes."""
 
     def __init__(self) -> None:
         self._lease = Lease()
         self._grants: dict[int, set[NodeId]] = {}  # by the time of the request
+        self._seen: dict[NodeId, _SeenRequest] = {}  # the last request of each node, granted or not
         self._view_id = -1  # of the last request
         self._is_in_flight = False
         self._retry_ms = RETRY_MS_MIN
@@ -46,10 +62,23 @@ class LeaseNegotiator:
         self._grants[now_ms] = set()
         if len(self._grants) > _REQUESTS_MAX:
             del self._grants[min(self._grants)]
-        return LeaseRequested(incarnation=node.session.me.incarnation, sent_ms=now_ms)
+        last = {
+            victim.nodeid: self._find_last_request_ms(state, victim.nodeid) for victim in state.fence.victims
+        }
+        return LeaseRequested(
+            incarnation=node.session.me.incarnation,
+            sent_ms=now_ms,
+            plans=node.own_work.armed_plans,
+            view_id=state.begun_view,
+            ages_ms=tuple((nodeid, now_ms - at_ms) for nodeid, at_ms in last.items() if at_ms is not None),
+        )
 
-    def handle_entry(self, node: Participant, sender: NodeId, entry: Entry) -> LeaseGranted | None:
+    def handle_entry(
+        self, node: Participant, sender: NodeId, entry: Entry, now_ms: int
+    ) -> LeaseGranted | None:
         """Process a delivered entry, and return the answer to send, if any."""
+        if isinstance(entry, LeaseRequested):
+            self._seen[sender] = _SeenRequest(entry, now_ms, node.session.config.config_version)
         if isinstance(entry, LeaseRequested) and entry.incarnation == node.session.me.incarnation:
             self._is_in_flight = False
         if not isinstance(entry, LeaseRequested | LeaseGranted) or (state := _get_active_state(node)) is None:
@@ -75,6 +104,30 @@ class LeaseNegotiator:
                 self._lease = replace(self._lease, quorum_ms=entry.sent_ms)
         return None
 
+    def compute_credit_s(self, node: Participant, victim: NodeId, begun_ms: int, now_ms: int) -> int | None:
+        """Return by how much the full wait can be shortened for a fencing attempt that began at `begun_ms`.
+
+        None means that the other nodes have yet to report, and that asking again shortly costs no time.
+        """
+        state, elapsed_s = _get_active_state(node), (now_ms - begun_ms) // 1000
+        if state is None or (own_ms := self._find_last_request_ms(state, victim)) is None:
+            return elapsed_s
+        plan, configured = find_plan(state.config, victim), state.node(victim)
+        assert plan is not None
+        assert configured is not None
+        reports = {
+            sender: seen.at_ms - age_ms
+            for sender, seen in self._seen.items()
+            for nodeid, age_ms in seen.request.ages_ms
+            if nodeid == victim and seen.request.view_id == state.begun_view
+        } | {node.session.me.nodeid: own_ms}
+        votes = dict(state.ballot.table.votes)
+        if 2 * sum(votes.get(sender, 0) for sender in reports) > sum(votes.values()):
+            left_ms = max(reports.values()) + plan.reset_ms - now_ms
+            return (compute_full_wait_s(state.config, victim) * 1000 - left_ms) // 1000
+        is_first_method = all(map(is_self_fencing, configured.methods[0].steps))
+        return None if is_first_method and now_ms < begun_ms + plan.lease_ms // 2 else elapsed_s
+
     def build_order(self, node: Participant) -> Enforce:
         """Return the current order for the watcher.
 
@@ -92,6 +145,22 @@ class LeaseNegotiator:
             is_complete=is_settled and compute_permission(node).may_act,
             lease=self._lease,
         )
+
+    def _find_last_request_ms(self, state: ClusterState, nodeid: NodeId) -> int | None:
+        """Return when a victim's last request arrived, if it is being fenced and had armed its current plan."""
+        seen, victim, plan = (
+            self._seen.get(nodeid),
+            state.fence.victim(nodeid),
+            find_plan(state.config, nodeid),
+        )
+        if seen is None or victim is None or victim.attempt is None or plan is None:
+            return None
+        is_current = (
+            seen.request.incarnation == victim.incarnation
+            and seen.config_version == state.config.config_version
+            and plan.digest in seen.request.plans
+        )
+        return seen.at_ms if is_current and plan.needs_majority else None
 
 
 def is_fencing_under_way(node: Participant) -> bool:

@@ -51,6 +51,9 @@ class LeaseRequested(Struct, frozen=True, tag=True, kw_only=True):
 
     incarnation: Incarnation
     sent_ms: int
+    plans: tuple[str, ...] = ()  # the digests of the sender's armed plans
+    view_id: int = 0  # in which it was sent
+    ages_ms: tuple[tuple[NodeId, int], ...] = ()  # of the last request of each node that is being fenced
 
 
 class LeaseGranted(Struct, frozen=True, tag=True, kw_only=True):

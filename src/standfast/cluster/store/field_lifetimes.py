@@ -170,7 +170,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "WarningFields": _declare(_REPORT, "problem remedy link peers storage_kind storage_name blocks_store"),
     "StorageItem": {
         **_declare(_REPORT, "kind name condition detail remedy waits_for devices identity size_bytes"),
-        **_declare(_REPORT, "lockspace volume_group journals votes is_master timeout_ms"),
+        **_declare(_REPORT, "lockspace volume_group journals votes is_master timeout_ms driver"),
     },
     "Survey": _declare(
         _REQUEST, "key running partial promoted scope tolerated failures agent_failures changes unanswered"

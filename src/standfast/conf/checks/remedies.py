@@ -41,7 +41,7 @@ REMEDIES = {
     "I38": "Give each `fencedevice` a `name` and an `agent`.",
     "I39": "Add `name`. The name of a `device` refers to a `fencedevice`.",
     "I40": "Rename one of the methods.",
-    "I41": "Add a fence method. Without one, failover waits for manual confirmation.",
+    "I41": "Add a fence method, or run `standfast fence watchdog enable`. Otherwise failover waits for an operator.",
     "I42": "Merge the two elements.",
     "I43": "Add the name of the node on the second network.",
     "I44": "Give every node the same number of `altname` elements.",

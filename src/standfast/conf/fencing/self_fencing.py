@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterator
 
 from msgspec import Struct, json
+from msgspec.structs import replace
 
 from standfast.checksums import compute_checksum
 from standfast.conf.checks.findings import Finding, error, warning
@@ -27,6 +28,8 @@ DISK_LEASE_MS = 9_000
 MARGIN_MS = 1_000  # for clock rates and for the reset itself
 RENEWAL_MS = 2_000  # minimum age at which a lease is renewed
 WAIT_S_MAX = 540  # below the limit for one run of a fence agent
+LEASE_MARGIN_S_MIN, LEASE_MARGIN_S_MAX = 2, 10  # releases without `lease_margin` assume the maximum
+ANY_DRIVER, HARDWARE_DRIVER = "any", "hardware"  # the values of `driver`
 _DAEMON_RESTART_MS = 10_000
 _WITNESS_TIMEOUT_MS = 10_000  # corosync-qdevice's default
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
@@ -52,13 +55,23 @@ class SelfFencingPlan(Struct, frozen=True, kw_only=True):
     witness_lag_ms: int = 0
 
     @property
-    def wait_s(self) -> int:
-        """How long fencing waits.
+    def reset_ms(self) -> int:
+        """The longest time from a node's last proof to its reset.
 
         The watcher may stall for up to one watchdog timeout between its last check and its last keepalive. Both the victim
         and the node that fences it may be late to notice a lost vote.
         """
-        return -(-(self.lease_ms + 2 * self.watchdog_ms + 2 * self.witness_lag_ms + MARGIN_MS) // 1000)
+        return self.lease_ms + 2 * self.watchdog_ms + 2 * self.witness_lag_ms + MARGIN_MS
+
+    @property
+    def wait_s(self) -> int:
+        """`reset_ms` in whole seconds."""
+        return -(-self.reset_ms // 1000)
+
+    @property
+    def needs_majority(self) -> bool:
+        """True if the only proof is a lease from a majority of the nodes."""
+        return not self.disks and not self.witness_lag_ms
 
     @property
     def digest(self) -> str:
@@ -97,8 +110,30 @@ def is_fenced_by_watchdog(cluster: Cluster, nodeid: int) -> bool:
 
 def find_plan(cluster: Cluster, nodeid: int) -> SelfFencingPlan | None:
     """Return the plan of a node in a valid configuration, or None if it has no self-fencing device."""
-    steps = (step for node in cluster.nodes if node.nodeid == nodeid for step in _list_steps(node))
-    return next((_build_plan(cluster, step) for step in steps if is_self_fencing(step)), None)
+    step = _find_step(cluster, nodeid)
+    return None if step is None else _build_plan(cluster, step)
+
+
+def compute_full_wait_s(cluster: Cluster, nodeid: int) -> int:
+    """Return how long to wait for a self-fencing node of any release, whose lease may have just begun."""
+    step = _find_step(cluster, nodeid)
+    assert step is not None
+    released = tuple(pair for pair in step.arguments if pair[0] != "lease_margin")
+    return _build_plan(cluster, replace(step, arguments=released)).wait_s
+
+
+def estimate_wait_ms(cluster: Cluster, nodeid: int) -> int:
+    """Return how long the fencing of a self-fencing node takes after corosync has detected its power loss."""
+    plan = find_plan(cluster, nodeid)
+    if plan is not None and plan.needs_majority:
+        return plan.reset_ms - compute_detection_delay(cluster).ms
+    return compute_full_wait_s(cluster, nodeid) * 1000
+
+
+def find_driver_setting(cluster: Cluster, nodeid: int) -> str:
+    """Return which watchdogs a node may choose by itself: ANY_DRIVER, HARDWARE_DRIVER, or "" for none."""
+    step = _find_step(cluster, nodeid)
+    return dict(step.arguments).get("driver", "") if step is not None and step.agent == WATCHDOG else ""
 
 
 def parse_disks(devices: str, uuids: str) -> tuple[FenceDisk, ...]:
@@ -161,6 +196,8 @@ def _find_setting_error(cluster: Cluster, node: ClusterNode, step: FenceStep) ->
         plan = _build_plan(cluster, step)
     except ValueError as failure:
         return str(failure)
+    if find_driver_setting(cluster, node.nodeid) not in ("", ANY_DRIVER, HARDWARE_DRIVER):
+        return f"driver must be {ANY_DRIVER} or {HARDWARE_DRIVER}"
     if plan.disks and len(node.name.encode()) > NAME_BYTES_MAX:
         return f"the name of node {node.name} does not fit into a slot; use at most {NAME_BYTES_MAX} bytes"
     if plan.wait_s > WAIT_S_MAX:
@@ -180,9 +217,13 @@ def _build_plan(cluster: Cluster, step: FenceStep) -> SelfFencingPlan:
     decision_ms, lag_ms = 3 * witness_ms, witness_ms * 16 // 10
     if (disk := cluster.messaging.disk) is not None:
         decision_ms, lag_ms = disk.sync_timeout_ms, disk.vote_timeout_ms
+    margin_s = read_integer(given.get("lease_margin", str(LEASE_MARGIN_S_MAX)))
+    if margin_s is None or not LEASE_MARGIN_S_MIN <= margin_s <= LEASE_MARGIN_S_MAX:
+        raise ValueError(f"lease_margin must be {LEASE_MARGIN_S_MIN} to {LEASE_MARGIN_S_MAX} seconds")
+    change_ms = detection.ms + detection.unsure_ms + max(margin_s * 1000, decision_ms)
     return SelfFencingPlan(
         watchdog_ms=watchdog_ms,
-        lease_ms=RENEWAL_MS + detection.ms + detection.unsure_ms + max(_DAEMON_RESTART_MS, decision_ms),
+        lease_ms=RENEWAL_MS + max(change_ms, _DAEMON_RESTART_MS),
         witness_lag_ms=lag_ms,
     )
 
@@ -192,6 +233,11 @@ def _read_watchdog_ms(arguments: Arguments) -> int:
     if seconds is None or not WATCHDOG_S_MIN <= seconds <= WATCHDOG_S_MAX:
         raise ValueError(f"watchdog_timeout must be {WATCHDOG_S_MIN} to {WATCHDOG_S_MAX} seconds")
     return seconds * 1000
+
+
+def _find_step(cluster: Cluster, nodeid: int) -> FenceStep | None:
+    steps = (step for node in cluster.nodes if node.nodeid == nodeid for step in _list_steps(node))
+    return next(filter(is_self_fencing, steps), None)
 
 
 def _list_steps(node: ClusterNode) -> Iterator[FenceStep]:

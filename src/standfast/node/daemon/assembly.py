@@ -153,7 +153,12 @@ class Daemon:
         self._self_fencing = SelfFencingSubsystem(runtime, watchdog_keeper)
         self._iscsi = IscsiImporter(runtime, executor)
         self._fencing = FenceSubsystem(
-            runtime, executor, self._gate, self._addresses, self._iscsi.wait_for_disks
+            runtime,
+            executor,
+            self._gate,
+            self._addresses,
+            self._iscsi.wait_for_disks,
+            compute_credit_s=self._self_fencing.compute_credit_s,
         )
         self._services = services = ServiceSubsystem(
             paths,

@@ -26,7 +26,7 @@ from standfast.cluster.replication.replica import Session
 from standfast.command_line.declaration import Command, Invocation, Option, UsageError
 from standfast.command_line.dispatch import dispatch_command
 from standfast.conf.fencing.fence_effects import needs_sbd_daemon
-from standfast.conf.fencing.self_fencing import find_plan
+from standfast.conf.fencing.self_fencing import find_driver_setting, find_plan
 from standfast.engine.contract import Engine
 from standfast.engine.corosync import corosync as corosync_engine
 from standfast.engine.corosync.blocking import start_spare_threads
@@ -47,6 +47,7 @@ from standfast.node.daemon.sd_notify import send_final_status
 from standfast.node.daemon.start_signals import EarlySignalHandlers, SignalKeepingLoop, block_signals_for_exec
 from standfast.node.daemon.startup_inputs import StartupInputs, load_startup_inputs
 from standfast.node.daemon.watchdog_keeper import WatchdogKeeper, refuse_start_if_reset_due
+from standfast.node.fencing.watchdog_choice import inspect_watchdog, prepare_watchdog
 from standfast.node.fencing.watcher_client import WatcherClient
 from standfast.node.files.event_history import NodeHistory
 from standfast.node.files.incidents import CRASHED, DEFECT_FILE, IncidentWarnings, describe_exception
@@ -229,8 +230,8 @@ async def _run_with_watchdog(
 ) -> exits.ExitReason:
     # Applies from before the watchdog is opened until the daemon installs its own handlers.
     _cancel_task_on_signal(signals)
-    watchdog = open_watchdog()
-    if watchdog is not None:
+    watchdog, is_on_demand = open_watchdog(), _is_watchdog_on_demand(options)
+    if watchdog is not None and not is_on_demand:  # only a permanent one can fence without a lease
         setup = replace(setup, me=replace(setup.me, watchdog_ms=watchdog.timeout_ms))
     history = NodeHistory(setup.paths.history)
     session = Session(me=setup.me, config=setup.config, document=setup.document, store=setup.me.store)
@@ -241,6 +242,7 @@ async def _run_with_watchdog(
         grace_file=setup.paths.grace_period_file,
         boot_id=setup.me.boot_id,
         may_run=needs_daemon,
+        prepare_device=partial(prepare_watchdog, options.environ) if is_on_demand else None,
     )
     try:
         keeper.start()
@@ -387,6 +389,11 @@ class _LoopExceptionHandler:
             self._exit_reason.set_exception(failure)
 
 
+def _is_watchdog_on_demand(options: Invocation) -> bool:
+    """Return True if neither an option nor this machine's settings name a watchdog or rule one out."""
+    return options.watchdog == AUTO and not find_setting(WATCHDOG_VARIABLE, options.environ)
+
+
 def _open_configured_watchdog(
     setup: StartupInputs,
     options: Invocation,
@@ -395,10 +402,13 @@ def _open_configured_watchdog(
 ) -> Watchdog | None:
     """Open the watchdog or connect to the watcher that owns it, or log that there is none. Raises RefusedError."""
     device = choose_watchdog_device(options.watchdog, find_setting(WATCHDOG_VARIABLE, environ))
-    if device is not None and setup.found_running:
+    driver = find_driver_setting(setup.config, setup.me.nodeid) if _is_watchdog_on_demand(options) else ""
+    if (device is not None or driver) and setup.found_running:
         refuse_start_if_reset_due(setup.paths.grace_period_file, setup.me.boot_id)
     if (watcher := setup.paths.get_watcher_socket(setup.me.boot_id)).exists():
-        return WatcherClient(watcher, str(device or watcher))
+        return WatcherClient(watcher, str(device or inspect_watchdog(environ).device or watcher))
+    if driver:
+        return open_watchdog(prepare_watchdog(environ, driver))
     if device is not None:
         load_watchdog_module(environ, device)
         return open_watchdog(device)

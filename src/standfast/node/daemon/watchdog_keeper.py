@@ -7,6 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from msgspec import Struct, json
+from msgspec.structs import replace
 
 from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError
@@ -55,8 +56,13 @@ class WatchdogKeeper:
         grace_file: Path,
         boot_id: BootId,
         may_run: bool,
+        prepare_device: Callable[[str], Path] | None = None,
     ) -> None:
-        """`grace_file` is read by the next daemon. `may_run` is True if an earlier daemon left services running."""
+        """`grace_file` is read by the next daemon. `may_run` is True if an earlier daemon left services running.
+
+        `prepare_device` is set if this machine's settings leave the use of a watchdog to cluster.conf.
+        """
+        self.prepare_device = prepare_device
         self.notifier = SystemdNotifier(notify_settings.address)
         self.watchdog = watchdog
         self._alive_ms = notify_settings.alive_ms
@@ -88,6 +94,17 @@ class WatchdogKeeper:
     def start(self) -> None:
         """Start the periodic liveness checks."""
         self._check_liveness()
+
+    def set_watchdog(self, watchdog: Watchdog | None) -> None:
+        """Feed another watchdog from now on, or none."""
+        if self.watchdog is None and watchdog is not None:
+            self._liveness = replace(
+                self._liveness, grace_period_ms=watchdog.timeout_ms * GRACE_TIMEOUTS, unhealthy_since_ms=None
+            )
+            self._schedule_check(0)
+        elif watchdog is None:
+            remove_file(self._grace_file)
+        self.watchdog = watchdog
 
     def attach_state_machine(self, machine: StateMachineCallbacks) -> None:
         """Include the state machine in the checks, now that it processes events."""

@@ -13,11 +13,14 @@ from standfast.fencing.watchdog_wait import add_watchdog_arguments
 from standfast.ids import NodeId
 from standfast.node.fencing.devices import FenceDeviceController, FenceOperationResult, LoggedDeviceResults
 from standfast.node.fencing.rejoin_wait import PeerRejoinWait, create_rejoin_wait
+from standfast.node.stall_detection import read_boottime_ms
 from standfast.wire.control.fencing import AgentRun, Result
 
 WaitForBootingNode = Callable[[NodeId, asyncio.Future[None]], Awaitable[None]]
 DecideFenceRace = Callable[[ClusterNode, int, asyncio.Future[None]], Awaitable[RaceDecision | None]]
 """Decides a two-node fence race, given the victim and the attempt number. Returns None if a majority has decided."""
+
+_LEASE_POLL_S = 0.1
 
 logger = logging.getLogger(__name__)
 
@@ -35,11 +38,12 @@ class FenceAttemptRunner:
         synced: Callable[[], tuple[ClusterState | None, tuple[NodeId, ...]]],
         let_start: WaitForBootingNode,
         decide_race: DecideFenceRace,
+        compute_credit_s: Callable[[NodeId, int], int | None] = lambda _victim, _begun_ms: 0,
     ) -> None:
         """`synced` returns the cluster state and the nodes that currently share it.
 
         `let_start` waits for a victim that may still be booting. `decide_race` decides whether this node may fence its peer
-        in a two-node cluster.
+        in a two-node cluster. `compute_credit_s` is that of `LeaseNegotiator`.
         """
         self._me = me
         self._devices = devices
@@ -48,6 +52,7 @@ class FenceAttemptRunner:
         self._synced = synced
         self._let_start = let_start
         self._decide_race = decide_race
+        self._compute_credit_s = compute_credit_s
         self._loop = asyncio.get_running_loop()
         self._cancellations: dict[AttemptId, asyncio.Future[None]] = {}
         self._powering_on: dict[AttemptId, asyncio.Future[None]] = {}  # attempts in their power-on phase
@@ -87,7 +92,12 @@ class FenceAttemptRunner:
             self._powering_on[attempt] = self._cancellations.pop(attempt)
             self._report(FenceAttemptEnded(attempt, True, done.text, done.runs, took_ms(), giving_back=True))
 
-        victim, others, objection = self._revalidate_attempt(attempt)
+        begun_ms = read_boottime_ms()
+        while (credit_s := self._compute_credit_s(attempt[0], begun_ms)) is None:
+            await asyncio.wait([cancel], timeout=_LEASE_POLL_S)
+            if cancel.done():
+                return
+        victim, others, objection = self._revalidate_attempt(attempt, credit_s)
         if victim is None:
             logger.error("fence.refused", extra={"victim": attempt[0], "reason": objection})
             done = FenceOperationResult(ok=False, text=objection)
@@ -145,7 +155,9 @@ class FenceAttemptRunner:
             known = self._known[nodeid] = (generation, listening, {})
         return known[1:]
 
-    def _revalidate_attempt(self, attempt: AttemptId) -> tuple[ClusterNode | None, tuple[str, ...], str]:
+    def _revalidate_attempt(
+        self, attempt: AttemptId, credit_s: int
+    ) -> tuple[ClusterNode | None, tuple[str, ...], str]:
         """Return the victim's configuration and the other nodes' names, or the reason why it must not be fenced.
 
         This safety check is independent of the code that decided to fence.
@@ -167,7 +179,9 @@ class FenceAttemptRunner:
         if node is None:
             name = state.name_of(nodeid)
             return None, (), f"{name} and its fence devices are no longer in cluster.conf"
-        node = add_watchdog_arguments(state.config, node, victim.watchdog_ms, sender=state.name_of(self._me))
+        node = add_watchdog_arguments(
+            state.config, node, victim.watchdog_ms, sender=state.name_of(self._me), credit_s=credit_s
+        )
         return node, tuple(other.name for other in state.config.nodes if other.nodeid != nodeid), ""
 
 

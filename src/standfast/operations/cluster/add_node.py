@@ -5,8 +5,10 @@ from functools import partial
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.conf.edit.fence_edits import FenceDeviceSpec, set_fence_device
 from standfast.conf.edit.node_edits import append_node, collect_node_ids, find_node
 from standfast.conf.edit.refusals import make_edit_error
+from standfast.conf.edit.watchdog_edits import find_automatic_watchdog
 from standfast.conf.fencing.fence_devices import needs_fence_methods
 from standfast.conf.load import load_cluster
 from standfast.conf.syntax.document import Document
@@ -65,7 +67,12 @@ class AddNode(Struct, frozen=True, kw_only=True):
         reserved = {node.name: node.nodeid for node in known}
         nodeid = reserved.get(self.node, max((0, *collect_node_ids(document), *reserved.values())) + 1)
         edited = append_node(document, self.node, links=self.links, nodeid=nodeid)
-        return edited if self.add_fencing is None else self.add_fencing(edited)
+        edited = edited if self.add_fencing is None else self.add_fencing(edited)
+        if watchdog := find_automatic_watchdog(edited):
+            return set_fence_device(
+                edited, FenceDeviceSpec(name=watchdog, settings={}, nodes={self.node: {}})
+            )
+        return edited
 
     def plan(self, context: ClusterContext) -> JoinPlan:
         """Check the new configuration and the machine."""
@@ -74,7 +81,8 @@ class AddNode(Struct, frozen=True, kw_only=True):
             context, running, self.node, partial(self.edit, status=running.status), may_stop=self.may_stop
         )
         plan = _plan_join(context, running, self.node, change, keeps_attributes=False)
-        if change is not None and self.add_fencing is None and needs_fence_methods(running.document.root):
+        has_fencing = self.add_fencing is not None or find_automatic_watchdog(running.document)
+        if change is not None and not has_fencing and needs_fence_methods(running.document.root):
             context.reporter.warn(
                 f"{self.node} has no fence device, so its failure would block recovery; see: standfast fence device --help"
             )

@@ -7,8 +7,10 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.conf.edit.node_edits import render_initial_conf
+from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.load import load_cluster
 from standfast.conf.model import Cluster
+from standfast.conf.syntax.parse import parse
 from standfast.operations.cluster import preflight, provisioning
 from standfast.operations.cluster.context import (
     ClusterContext,
@@ -17,6 +19,7 @@ from standfast.operations.cluster.context import (
     describe_action,
     undo_on_failure,
 )
+from standfast.operations.cluster.watchdog_fencing import EnableWatchdog, list_watchdog_problems
 from standfast.operations.config.active import read_config
 from standfast.this_machine.new_file import check_destination, write_new_file
 from standfast.wire.steps.node_steps import KEY_BYTES, NodeFiles, compute_key_digest
@@ -34,6 +37,7 @@ class SetUpCluster(Struct, frozen=True, kw_only=True):
 
     name: str
     nodes: tuple[str, ...]
+    watchdog: EnableWatchdog | None = None  # follows the setup, which stays if it fails
 
     def plan(self, context: ClusterContext) -> SetupPlan:
         """Inspect the machines and run the preflight checks."""
@@ -56,13 +60,21 @@ class SetUpCluster(Struct, frozen=True, kw_only=True):
         if stopped := provisioning.list_stopped_nodes(facts):
             preflight.run_preflight(context, nodes, files.conf)
         disabled = [node for node in nodes if facts[node].is_enabled is False]
-        advice = "\nServices cannot fail over without fencing. Next: standfast fence device add --help"
+        fencing = ClusterPlan(summary="" if configured else describe_fencing_choices(facts))
+        if self.watchdog is not None:
+            if not any(map(context.access.is_local, nodes)):
+                raise make_edit_error(
+                    "this machine is not one of the nodes; run the command there, or omit --watchdog"
+                )
+            fencing = self.watchdog.plan_for(context, parse("cluster.conf", files.conf.encode()), facts)
         return SetupPlan(
-            summary=f"Cluster {name} is running on {', '.join(nodes)}{'' if configured else advice}",
+            summary=f"Cluster {name} is running on {', '.join(nodes)}\n{fencing.summary}".rstrip(),
+            consequence=fencing.consequence,
             changes=(
                 *describe_action("install the configuration and key on", new),
                 *describe_action("enable the cluster at boot on", disabled),
                 *describe_action("start", stopped),
+                *fencing.changes,
             ),
             diff="" if configured else _render_diff(files.conf),
             members=nodes,
@@ -82,6 +94,8 @@ class SetUpCluster(Struct, frozen=True, kw_only=True):
         ):
             provisioning.enable_nodes(context, disabled)
             provisioning.start_nodes(context, plan.facts)
+        if self.watchdog is not None:
+            self.watchdog.execute(context, self.watchdog.plan(context))
         return ClusterResult(plan.summary)
 
 
@@ -107,6 +121,23 @@ class WriteInitialConf(Struct, frozen=True, kw_only=True):
         if plan.changes:
             write_new_file(self.path, _render_conf(self.name, self.nodes).encode())
         return ClusterResult(plan.summary)
+
+
+def describe_fencing_choices(facts: preflight.Facts) -> str:
+    """Return the ways in which services can fail over between these machines."""
+    if len(facts) == 1:
+        return "Services cannot fail over with one node. Next: standfast node add --help"
+    watchdog = "standfast fence watchdog enable" + (" --witness THIRD-MACHINE" if len(facts) == 2 else "")
+    if problem := next(list_watchdog_problems(facts), ""):
+        watchdog = f"not available on {problem}"
+    return "\n  ".join(
+        (
+            "Services cannot fail over yet. Choose how to protect them:",
+            "a BMC, PDU or hypervisor, for any service:      standfast fence device add --help",
+            f"watchdogs, if the machines are never paused:    {watchdog}",
+            "nothing, for an address that may be held twice: standfast service create NAME requires=quorum ...",
+        )
+    )
 
 
 def _render_conf(name: str, nodes: tuple[str, ...]) -> str:

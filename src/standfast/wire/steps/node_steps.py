@@ -30,6 +30,7 @@ from standfast.wire.steps.postgresql_steps import (
 from standfast.wire.steps.replacements import DataFacts, ReplaceData
 from standfast.wire.steps.restore_steps import RestoreStep, StoreComparison
 from standfast.wire.steps.takeover_steps import PacemakerFacts, TakeoverFacts, TakeoverStep
+from standfast.wire.watchdog_facts import WatchdogFacts
 
 STEP_COMMAND = ("standfast", "node", "step")
 KEY_BYTES = 256  # of a new cluster
@@ -215,6 +216,7 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     status: Status | None = None
     addresses: dict[str, tuple[str, ...]] = {}  # of each node's links, as this machine resolves them
     problems: tuple[str, ...] = ()
+    watchdog: WatchdogFacts = WatchdogFacts(problem="its release cannot choose a watchdog; upgrade it")
     has_steps: bool = (
         True  # False if a console has derived these facts, because the node's release has no steps
     )

@@ -27,6 +27,8 @@ def load_config(device: str, count: int, extra: str, steps: str = '<device name=
         (DISK, 2, WITNESS, 20),
         (f'{DISK} watchdog_timeout="15"', 3, "", 40),
         (LEASE, 3, "", 32),
+        (f'{LEASE} lease_margin="2"', 3, "", 24),
+        (f'{LEASE} lease_margin="2"', 3, '<totem token="1000"/>', 23),  # still enough for a daemon restart
         (LEASE, 2, WITNESS, 80),
         (LEASE, 2, f'{WITNESS}<cman quorum_dev_poll="3000"/>', 38),
     ],
@@ -44,6 +46,8 @@ def test_fencing_time(device: str, count: int, extra: str, wait_s: int) -> None:
         (f'agent="fence_disk" devices="/a,/b" uuids="{UUID},{UUID}"', 3, "", "listed twice"),
         (f'{DISK} watchdog_timeout="4"', 3, "", "5 to 120"),
         (LEASE, 2, '<cman two_node="1" expected_votes="1"/>', "need a quorum device"),
+        (f'{LEASE} lease_margin="11"', 3, "", "2 to 10"),
+        (f'{LEASE} driver="softdog"', 3, "", "any or hardware"),
         (LEASE, 4, '<cman auto_tie_breaker="1"/>', "may keep quorum"),
         (
             LEASE,

@@ -19,7 +19,13 @@ from standfast.console.pages.badges import find_node_status
 from standfast.wire.control.protocol import NodeStatus, Status
 from standfast.wire.management.ricci import Daemon
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
-from standfast.wire.protocol_versions import MAINTENANCE_SINCE, REPLICATION_CHECK_SINCE, STANDBY_REASON_SINCE
+from standfast.wire.protocol_versions import (
+    LEASE_AGES_SINCE,
+    MAINTENANCE_SINCE,
+    REPLICATION_CHECK_SINCE,
+    STANDBY_REASON_SINCE,
+)
+from standfast.wire.storage import StorageKind
 
 
 def list_node_actions(
@@ -150,6 +156,25 @@ def list_fencing_actions(cluster: ClusterPicture) -> tuple[Action, ...]:
     return (
         *(action for action in list_cluster_actions(cluster) if action.key == "check"),
         *(_build_fence_drill_action(node.name, list_eligible_nodes(status)) for node in idle),
+        *_iter_watchdog_action(status),
+    )
+
+
+def _iter_watchdog_action(status: Status) -> Iterator[Action]:
+    kinds = {item.kind for report in status.storage for item in report.items}
+    if status.protocol < LEASE_AGES_SINCE or StorageKind.FENCE_DISK in kinds or len(status.nodes) < 2:
+        return
+    is_enabled = StorageKind.WATCHDOG in kinds
+    verb = "disable" if is_enabled else "enable"
+    yield Action(
+        key=f"watchdog-{verb}",
+        name="",
+        verb=f"{verb.capitalize()} watchdog fencing",
+        title=f"{verb.capitalize()} watchdog fencing",
+        arguments=("standfast", "fence", "watchdog", verb, "--yes"),
+        notes=("Services keep running.",),
+        acknowledgement="" if is_enabled else "These machines are never paused or suspended",
+        is_grave=True,
     )
 
 

@@ -146,7 +146,9 @@ def change_fence_disks(numbers: tuple[int, ...], cluster: model.Cluster) -> mode
 def _set_fence_disks(
     nodes: tuple[model.ClusterNode, ...], numbers: tuple[int, ...]
 ) -> tuple[model.ClusterNode, ...]:
-    step = model.FenceStep(device="self", agent="fence_watchdog", arguments=(("lease", "1"),))
+    step = model.FenceStep(
+        device="self", agent="fence_watchdog", arguments=(("lease", "1"), ("lease_margin", "2"))
+    )
     if disks := [FENCE_DISKS[number] for number in numbers]:
         paths, uuids = ",".join(disk.path for disk in disks), ",".join(disk.uuid for disk in disks)
         step = replace(step, agent="fence_disk", arguments=(("devices", paths), ("uuids", uuids)))

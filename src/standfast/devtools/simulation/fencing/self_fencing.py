@@ -11,7 +11,12 @@ from standfast.cluster.entry import encode
 from standfast.cluster.fencing.fence_lease import LeaseNegotiator, is_fencing_under_way
 from standfast.cluster.participant_events import EntryDelivered, Event, FenceAttemptEnded, WatchdogArmed
 from standfast.cluster.state import MemberStatus
-from standfast.conf.fencing.self_fencing import FenceDisk, count_required_writes, find_plan
+from standfast.conf.fencing.self_fencing import (
+    FenceDisk,
+    compute_full_wait_s,
+    count_required_writes,
+    find_plan,
+)
 from standfast.conf.model import Cluster
 from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.config.configs import FENCE_DISKS
@@ -101,7 +106,7 @@ class SimulatedSelfFencing:
             self._time.call_in(1, partial(self._check, watcher))
         node, leases = daemon.participant, self._leases[daemon.incarnation]
         if isinstance(event, EntryDelivered) and (
-            grant := leases.handle_entry(node, event.sender, event.entry)
+            grant := leases.handle_entry(node, event.sender, event.entry, machine.local_ms(self._time.now_ms))
         ):
             daemon.port.send(encode(grant))
         member = None if node.session.state is None else node.session.state.member(machine.nodeid)
@@ -142,6 +147,8 @@ class SimulatedSelfFencing:
         daemon.attempts.add(attempt)
         run = self._runs[machine.nodeid, attempt] = object()
         world.chronicle.append(steps.FenceBegan(self._time.now_ms, machine.nodeid, victim.nodeid))
+        begun_ms = machine.local_ms(self._time.now_ms)
+        full_s = compute_full_wait_s(daemon.participant.session.config, victim.nodeid)
         missing = count_required_writes(len(plan.disks)) if plan.disks else 0
 
         def is_wanted() -> bool:
@@ -163,12 +170,24 @@ class SimulatedSelfFencing:
             if not error and (missing := missing - 1) == 0:
                 self._time.call_in(plan.wait_s * 1000, partial(finish, True))
 
+        def wait_for_lease() -> None:
+            if not is_wanted() or machine.defer_if_frozen(wait_for_lease):
+                return
+            credit_s = self._leases[daemon.incarnation].compute_credit_s(
+                daemon.participant, victim.nodeid, begun_ms, machine.local_ms(self._time.now_ms)
+            )
+            if credit_s is None:
+                self._time.call_in(100, wait_for_lease)
+            else:
+                self._time.call_in(max(1, full_s - credit_s) * 1000, partial(finish, True))
+
         for disk in plan.disks:
             procedure = mailbox.deliver_message(disk.uuid, victim.name, plan.digest, machine.name, RESET)
             self._run_procedure(machine, disk, procedure, is_wanted, count_delivery)
-        self._time.call_in(
-            mailbox.IO_MS_MAX if plan.disks else plan.wait_s * 1000, partial(finish, not plan.disks)
-        )
+        if plan.disks:
+            self._time.call_in(mailbox.IO_MS_MAX, partial(finish, False))
+        else:
+            wait_for_lease()
 
     def _check(self, watcher: _Watcher) -> None:
         if not watcher.is_running():

@@ -42,6 +42,8 @@ class FenceSubsystem(Subsystem):
         gate: AgentCallGate,
         addresses: NodeAddressCache,
         wait_for_disks: Callable[[], Awaitable[None]],
+        *,
+        compute_credit_s: Callable[[NodeId, int], int | None],
     ) -> None:
         me, paths, path = runtime.setup.me, runtime.setup.paths, runtime.setup.path
         history, tasks, dispatch = runtime.history, runtime.tasks, runtime.dispatcher.dispatch
@@ -98,6 +100,7 @@ class FenceSubsystem(Subsystem):
                 self._get_participant().session.state, nodeid, str(paths.cluster_conf), history.add, cancel
             ),
             decide_race=self._decide_fence_race,
+            compute_credit_s=compute_credit_s,
         )
 
     async def run(self) -> None:

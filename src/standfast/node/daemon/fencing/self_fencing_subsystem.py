@@ -7,26 +7,36 @@ from standfast.cluster.fencing.fence_lease import LeaseNegotiator, is_fencing_un
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import EntryDelivered, Event, WatchdogArmed
 from standfast.conf.fencing.fence_effects import needs_sbd_daemon
-from standfast.conf.fencing.self_fencing import SelfFencingPlan, find_plan
+from standfast.conf.fencing.self_fencing import (
+    HARDWARE_DRIVER,
+    SelfFencingPlan,
+    find_driver_setting,
+    find_plan,
+)
 from standfast.conf.model import Cluster
-from standfast.fencing.keepalive_rule import WatcherState, may_send_keepalive, needs_lease
+from standfast.errors import RefusedError
+from standfast.fencing.keepalive_rule import Enforce, WatcherState, may_send_keepalive, needs_lease
 from standfast.fencing.sbd import SBD_REQUIRED
 from standfast.fencing.watcher_report import describe_timeout_mismatch, list_watcher_items
+from standfast.ids import NodeId
 from standfast.linux.dlm import list_kernel_lockspaces
 from standfast.linux.fence_disk_io import describe_running_sbd
 from standfast.node.daemon.exit_reason import Refused, Restarting
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.startup_inputs import build_helper_environment
 from standfast.node.daemon.watchdog_keeper import WatchdogKeeper
+from standfast.node.fencing.watchdog_choice import read_driver
 from standfast.node.fencing.watcher import CHECK_S
 from standfast.node.fencing.watcher_client import WatcherClient, start_watcher
 from standfast.node.stall_detection import read_boottime_ms
-from standfast.node.watchdog import WATCHDOG_REQUIRED, DeviceWatchdog
+from standfast.node.watchdog import WATCHDOG_REQUIRED, DeviceWatchdog, Watchdog, open_watchdog_device
 from standfast.wire.fence_mailbox import SlotOwner
 from standfast.wire.health import join_remedy
 from standfast.wire.storage import Condition, StorageItem
+from standfast.wire.watchdog_facts import NEEDS_HARDWARE, SOFTDOG
 
 ARM_MS_MAX = 20_000  # below the time that a node has to stage a configuration
+RETRY_WINDOW_MS = 120_000  # how long a watcher that started too slowly is kept for a repeated update
 
 
 class SelfFencingSubsystem:
@@ -42,6 +52,8 @@ class SelfFencingSubsystem:
         self._config: Cluster | None = None
         self._plan: SelfFencingPlan | None = None
         self._started_ms = 0
+        self._keep_until_ms = 0
+        self._driver = ""
         runtime.dispatcher.step_listeners.append(self._handle_event)
 
     @property
@@ -54,9 +66,15 @@ class SelfFencingSubsystem:
         if self._adds_sbd_device(cluster) and not describe_running_sbd():
             return SBD_REQUIRED
         plan = find_plan(cluster, self._me.nodeid)
-        if plan is None or plan == self._plan:
+        if plan is None:
             return ""
-        if obstacle := self._connect_to_watcher():
+        driver = find_driver_setting(cluster, self._me.nodeid)
+        if driver and self._keeper.watchdog is None and self._keeper.prepare_device is not None:
+            try:  # loading a module can take seconds
+                await asyncio.to_thread(self._keeper.prepare_device, driver)
+            except RefusedError as refusal:
+                return str(refusal)
+        if (obstacle := self._connect_to_watcher(driver)) or plan == self._plan:
             return obstacle
         proven = {disk.path for disk in plan.disks if self._plan is not None and disk in self._plan.disks}
         deadline_ms = read_boottime_ms() + ARM_MS_MAX
@@ -68,9 +86,16 @@ class SelfFencingSubsystem:
                 break
             for item in waiting:
                 if item.has_problem or is_late:
+                    self._keep_until_ms = read_boottime_ms() + RETRY_WINDOW_MS if is_late else 0
                     return join_remedy(item.summary, item.remedy)
             await asyncio.sleep(CHECK_S / 2)
         return ""
+
+    def compute_credit_s(self, victim: NodeId, begun_ms: int) -> int | None:
+        """Return the current result of `LeaseNegotiator.compute_credit_s`."""
+        return self._leases.compute_credit_s(
+            self._runtime.get_participant(), victim, begun_ms, read_boottime_ms()
+        )
 
     def list_storage_items(self) -> Iterator[StorageItem]:
         """Yield the state of the watchdog and the fence disks."""
@@ -83,25 +108,39 @@ class SelfFencingSubsystem:
 
     def _list_items(self, plan: SelfFencingPlan, *, is_starting: bool) -> Iterator[StorageItem]:
         name = "" if self._client is None else self._client.name
-        return list_watcher_items(self._state, plan, name, is_starting=is_starting)
+        return list_watcher_items(self._state, plan, name, is_starting=is_starting, driver=self._driver)
 
     def _handle_event(self, _: Participant, event: Event, node: Participant) -> None:
         if node.session.config is not self._config:
             self._config = node.session.config
             self._plan = find_plan(self._config, self._me.nodeid)
             is_needed = self._plan is not None or isinstance(self._keeper.watchdog, WatcherClient)
-            if is_needed and (obstacle := self._connect_to_watcher()):
+            driver = find_driver_setting(self._config, self._me.nodeid)
+            if is_needed and (obstacle := self._connect_to_watcher(driver)):
                 self._runtime.request_exit(Refused(obstacle))
         if isinstance(event, EntryDelivered) and (
-            grant := self._leases.handle_entry(node, event.sender, event.entry)
+            grant := self._leases.handle_entry(node, event.sender, event.entry, read_boottime_ms())
         ):
             self._runtime.send(grant)
 
-    def _connect_to_watcher(self) -> str:
-        """Start the watcher unless it is running. Return "" or the obstacle."""
-        if self._client is not None:
-            return ""
-        watchdog, setup, me = self._keeper.watchdog, self._runtime.setup, self._me
+    def _connect_to_watcher(self, driver: str) -> str:
+        """Open a watchdog if `driver` allows that, and start the watcher unless it is running. Return "" or the obstacle."""
+        if (current := self._keeper.watchdog) is not None:
+            if driver == HARDWARE_DRIVER and read_driver(current.name) == SOFTDOG:
+                return NEEDS_HARDWARE
+            return "" if self._client is not None else self._start_watcher(current)
+        if not driver or self._keeper.prepare_device is None:
+            return WATCHDOG_REQUIRED
+        try:
+            device = open_watchdog_device(self._keeper.prepare_device(driver))
+        except RefusedError as refusal:
+            return str(refusal)
+        if obstacle := self._start_watcher(device):
+            device.disarm()
+        return obstacle
+
+    def _start_watcher(self, watchdog: Watchdog) -> str:
+        setup, me = self._runtime.setup, self._me
         if isinstance(watchdog, DeviceWatchdog):
             if watchdog.defect:
                 return f"watchdog {watchdog.name} cannot be used for fencing: {watchdog.defect}; use another device"
@@ -115,7 +154,8 @@ class SelfFencingSubsystem:
                 return f"cannot start the watcher: {failure}"
         if not isinstance(watchdog, WatcherClient):
             return WATCHDOG_REQUIRED
-        self._keeper.watchdog = self._client = watchdog
+        self._keeper.set_watchdog(watchdog)
+        self._client, self._driver = watchdog, read_driver(watchdog.name)
         self._started_ms = read_boottime_ms()
         self._runtime.tasks.create_task(self._send_orders(watchdog))
         return ""
@@ -124,13 +164,27 @@ class SelfFencingSubsystem:
         loop = asyncio.get_running_loop()
         loop.add_reader(client.socket, self._receive_state, client)
         try:
-            while True:
-                client.send(self._leases.build_order(self._runtime.get_participant()))
+            while not self._can_release(order := self._leases.build_order(self._runtime.get_participant())):
+                client.send(order)
                 await asyncio.sleep(CHECK_S)
         finally:
             loop.remove_reader(client.socket)
+        client.disarm()
+        self._keeper.set_watchdog(None)
+        self._client, self._state = None, WatcherState()
+
+    def _can_release(self, order: Enforce) -> bool:
+        """Return True if the watchdog was opened for a fence device on which no node can rely any more."""
+        return (
+            self._keeper.prepare_device is not None
+            and order.is_complete
+            and not (order.plans or self._state.plans)
+            and self._state.checked_ms > self._keep_until_ms
+            and not list_kernel_lockspaces()
+        )
 
     def _receive_state(self, client: WatcherClient) -> None:
+        was_fed = may_send_keepalive(self._state, self._state.checked_ms)
         self._state = state = client.receive() or self._state
         node, now_ms = self._runtime.get_participant(), read_boottime_ms()
         if needs_lease(state, now_ms) and (request := self._leases.request_lease(node, now_ms)):
@@ -140,6 +194,11 @@ class SelfFencingSubsystem:
         if not may_send_keepalive(state, state.checked_ms):
             if self._can_avoid_reset(node):
                 self._runtime.request_exit(Restarting("its fencing lease has expired, and it runs nothing"))
+            elif was_fed and state.message is None:
+                text = (
+                    f"its lease has expired, so its watchdog resets it within {state.watchdog_ms // 1000} s"
+                )
+                self._runtime.record_event("watchdog.expiring", text)
         elif self._plan is not None and (mismatch := describe_timeout_mismatch(state, self._plan)):
             self._runtime.request_exit(Refused(f"watchdog {client.name}: {mismatch.text}"))
 

@@ -22,6 +22,7 @@ from standfast.console.permissions import ROLES, Grants
 from standfast.wire.bans import Ban, build_ban_write
 from standfast.wire.control.maintenance import Maintenance
 from standfast.wire.control.replicas import CopyStatus, FailoverRisk, ReplicaStatus
+from standfast.wire.storage import NodeStorage, StorageItem, StorageKind
 
 ONE = "/clusters/shop"
 WEB = service("service:web", "started", "b", fail_count=1)
@@ -90,6 +91,18 @@ def test_nodes_accept_every_command(status: dict[str, object]) -> None:
             if words[:1] == ("standfast",):
                 invocation = Invocation(load_command("standfast"), None, None, None, {})
                 assert _CommandLineParser(invocation, words[1:]).parse(), words
+
+
+@pytest.mark.parametrize(
+    ("kinds", "verbs"),
+    [((), ["enable"]), (("watchdog",), ["disable"]), ((StorageKind.FENCE_DISK, "watchdog"), [])],
+)
+def test_watchdog_fencing_is_offered_with_a_preview(kinds: tuple[str, ...], verbs: list[str]) -> None:
+    items = tuple(StorageItem(kind=kind, name="x", condition="ok") for kind in kinds)
+    offered = actions.list_fencing_actions(
+        make_cluster(protocol=6, storage=(NodeStorage(node="a", items=items),))
+    )
+    assert [action.preview[3] for action in offered if "watchdog" in action.key] == verbs
 
 
 def test_adoption_can_replace_the_health_checks_of_patroni() -> None:

@@ -1,0 +1,63 @@
+"""Adds and removes the fence device of watchdog fencing."""
+
+from standfast.conf.edit.element_paths import get_display_name, iter_descendants
+from standfast.conf.edit.fence_edits import (
+    FenceDeviceSpec,
+    add_fence_device,
+    list_fence_devices,
+    remove_fence_device,
+    set_fence_device,
+)
+from standfast.conf.edit.named_edits import list_nodes
+from standfast.conf.fencing.fence_agent_quirks import MANUAL, WATCHDOG, agent_name
+from standfast.conf.fencing.self_fencing import ANY_DRIVER, HARDWARE_DRIVER, LEASE_MARGIN_S_MIN
+from standfast.conf.syntax.document import Document, Element
+
+_STORAGE_ELEMENTS = frozenset(
+    {"fs", "clusterfs", "netfs", "lvm", "vm"}
+    | {f"ocf.heartbeat.{agent}" for agent in ("filesystem", "lvm-activate", "virtualdomain", "xen")}
+)
+
+
+def enable_watchdog_fencing(document: Document, *, accepts_softdog: bool) -> Document:
+    """Give every node a watchdog lease as its last fence method, or before manual fencing. Existing settings are kept.
+
+    A cluster that may have shared disks requires hardware watchdogs, unless the operator `accepts_softdog`.
+    """
+    has_disks = any(
+        found.element.name.lower() in _STORAGE_ELEMENTS for found in iter_descendants(document.root)
+    )
+    defaults = {
+        "lease_margin": str(LEASE_MARGIN_S_MIN),
+        "driver": HARDWARE_DRIVER if has_disks else ANY_DRIVER,
+    }
+    existing = next(iter(_list_watchdog_devices(document)), None)
+    settings = {key: value for key, value in defaults.items() if existing is None or not existing.get(key)}
+    agents = {agent_name(found.element.get("agent") or "") for found in list_fence_devices(document)}
+    spec = FenceDeviceSpec(
+        name="watchdog" if existing is None else get_display_name(existing),
+        settings={"agent": WATCHDOG, "lease": "1"}
+        | settings
+        | ({"driver": ANY_DRIVER} if accepts_softdog else {}),
+        nodes={get_display_name(node.element): {} for node in list_nodes(document)},
+        level=1 if agents and agents.issubset(MANUAL) else 0,
+    )
+    return (add_fence_device if existing is None else set_fence_device)(document, spec)
+
+
+def disable_watchdog_fencing(document: Document) -> Document:
+    """Remove every fence_watchdog device."""
+    for device in _list_watchdog_devices(document):
+        document = remove_fence_device(document, get_display_name(device), ())
+    return document
+
+
+def find_automatic_watchdog(document: Document) -> str:
+    """Return the name of the fence device for which nodes choose their own watchdogs, or ""."""
+    return next(
+        (get_display_name(device) for device in _list_watchdog_devices(document) if device.get("driver")), ""
+    )
+
+
+def _list_watchdog_devices(document: Document) -> list[Element]:
+    return [found.element for found in list_fence_devices(document) if found.element.get("agent") == WATCHDOG]

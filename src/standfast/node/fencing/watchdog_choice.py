@@ -1,0 +1,94 @@
+"""Chooses this machine's watchdog for a fence device with `driver`, which needs no settings on the node.
+
+Source: the kernel's Documentation/ABI/testing/sysfs-class-watchdog.
+"""
+
+import os
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from standfast.conf.fencing.self_fencing import HARDWARE_DRIVER
+from standfast.errors import RefusedError
+from standfast.node.watchdog import (
+    DEFAULT_DEVICE,
+    NONE,
+    SIMULATED_VARIABLE,
+    SOFTDOG_IDENTITY,
+    WATCHDOG_VARIABLE,
+    describe_softdog_defect,
+)
+from standfast.this_machine.node_settings import DEFAULTS, find_setting
+from standfast.this_machine.watchdog_module import MODULE_VARIABLE, load_watchdog_module
+from standfast.wire.paths import PREFIX_VARIABLE
+from standfast.wire.watchdog_facts import NEEDS_HARDWARE, SOFTDOG, USE_FENCE_DEVICE, WatchdogFacts
+
+_HOST_PID_NAMESPACE = "pid:[4026531836]"  # the kernel's PROC_PID_INIT_INO
+_CLASS = "sys/class/watchdog"
+
+
+def inspect_watchdog(environ: Mapping[str, str], root: Path = Path("/")) -> WatchdogFacts:
+    """Return the watchdog that this machine uses or would choose. Opens no watchdog and loads no module."""
+    device = find_setting(WATCHDOG_VARIABLE, environ) or find_setting(SIMULATED_VARIABLE, environ)
+    if device == NONE:
+        return WatchdogFacts(
+            problem=f"its watchdog is turned off; remove {WATCHDOG_VARIABLE} from {DEFAULTS}"
+        )
+    if device:
+        return WatchdogFacts(device=device, driver=read_driver(device, root))
+    if not _owns_kernel(environ, root):
+        return WatchdogFacts(
+            problem=f"it is a container or a lab machine, and has no watchdog; {USE_FENCE_DEVICE}"
+        )
+    present = sorted(f"/dev/{path.name}" for path in root.glob("dev/watchdog*"))
+    device = min(present, key=lambda name: read_driver(name, root) == SOFTDOG, default=str(DEFAULT_DEVICE))
+    driver = read_driver(device, root) if present else find_setting(MODULE_VARIABLE, environ) or SOFTDOG
+    modules, problem = root / "lib/modules" / os.uname().release, ""
+    if driver == SOFTDOG and (defect := describe_softdog_defect(root)):
+        problem = f"{defect}; remove it from /etc/modprobe.d, and run: modprobe -r softdog"
+    elif driver == SOFTDOG and not present and not any(modules.glob("kernel/drivers/watchdog/softdog.ko*")):
+        problem = f"it has no watchdog, and its kernel lacks the module softdog; {USE_FENCE_DEVICE}"
+    elif _read_attribute(device, "nowayout", root) == "1":
+        problem = f"{device} has the option nowayout, so stopping the node would reset it; load its driver with nowayout=0"
+    is_busy = _read_attribute(device, "state", root) == "active"
+    return WatchdogFacts(device=device, driver=driver, problem=problem, is_busy=is_busy)
+
+
+def prepare_watchdog(environ: Mapping[str, str], driver_setting: str) -> Path:
+    """Choose a watchdog, load its module if necessary, and return the device. Raises RefusedError."""
+    facts = _require_watchdog(environ, driver_setting)
+    if not Path(facts.device).exists() and _owns_kernel(environ, Path("/")):
+        load_watchdog_module({**environ, MODULE_VARIABLE: facts.driver}, Path(facts.device))
+        facts = _require_watchdog(environ, driver_setting)
+    return Path(facts.device)
+
+
+def read_driver(device: str, root: Path = Path("/")) -> str:
+    """Return the name of a watchdog's driver. One without a name may be softdog, if that is loaded."""
+    if device.endswith(".sock"):
+        return "simulated"
+    if identity := _read_attribute(device, "identity", root):
+        return SOFTDOG if identity == SOFTDOG_IDENTITY else identity
+    return SOFTDOG if (root / "sys/module/softdog").exists() else HARDWARE_DRIVER
+
+
+def _require_watchdog(environ: Mapping[str, str], driver_setting: str) -> WatchdogFacts:
+    facts = inspect_watchdog(environ)
+    if facts.problem or (facts.driver, driver_setting) == (SOFTDOG, HARDWARE_DRIVER):
+        raise RefusedError(facts.problem or NEEDS_HARDWARE, code="watchdog-unusable")
+    return facts
+
+
+def _owns_kernel(environ: Mapping[str, str], root: Path) -> bool:
+    """Return False if the kernel's watchdog would reset more than this node, as in a container or a lab."""
+    with suppress(OSError):
+        namespace = str((root / "proc/self/ns/pid").readlink())
+        return namespace == _HOST_PID_NAMESPACE and not environ.get(PREFIX_VARIABLE)
+    return False
+
+
+def _read_attribute(device: str, name: str, root: Path) -> str:
+    entry = "watchdog0" if device == str(DEFAULT_DEVICE) else Path(device).name
+    with suppress(OSError):
+        return (root / _CLASS / entry / name).read_text(errors="replace").strip()
+    return ""

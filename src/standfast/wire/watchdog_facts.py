@@ -1,0 +1,19 @@
+"""What a machine reports about its watchdog before fencing relies on it."""
+
+from msgspec import Struct
+
+SOFTDOG = "softdog"
+USE_FENCE_DEVICE = "use another kind of fencing: standfast fence device add --help"
+NEEDS_HARDWARE = (
+    "it has only softdog, which does not protect shared disks from a kernel lockup; give it a hardware watchdog, "
+    "or accept that with: standfast fence watchdog enable --force"
+)
+
+
+class WatchdogFacts(Struct, frozen=True, kw_only=True):
+    """A machine's watchdog. `problem` says why it has no usable one, with a remedy."""
+
+    device: str = ""
+    driver: str = ""
+    problem: str = ""
+    is_busy: bool = False  # a program has armed it, although the node's settings name no watchdog

@@ -1,0 +1,87 @@
+"""standfast fence watchdog in a lab whose nodes have simulated watchdogs, but no settings that name them."""
+
+import json
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from tests.fencing.test_self_fencing_cluster import Cluster
+from tests.support.waiting import eventually
+
+from standfast.lab.client_protocol import DaemonAction
+from standfast.lab.cluster import Lab, LabOptions
+from standfast.lab.layout import LabPaths, node_daemon_command
+
+pytestmark = [pytest.mark.lab, pytest.mark.timing]
+NODES = ("vapp1", "vapp2", "vapp3")
+CONFIG = """<cluster name="lab" config_version="1"><fence_daemon post_join_delay="600"/><clusternodes>
+    <clusternode name="vapp1" nodeid="1"/><clusternode name="vapp2" nodeid="2"/><clusternode name="vapp3" nodeid="3"/>
+    </clusternodes><rm><service name="web" autostart="0"><process name="p" command="/bin/sleep 9002"/></service></rm>
+    </cluster>"""
+ENABLE, DISABLE = (f"standfast fence watchdog {verb} --yes" for verb in ("enable", "disable"))
+FIND_SERVICE = "pgrep -f ^/bin/sleep.9002"
+
+
+def list_armed(cluster: Cluster, nodes: tuple[str, ...] = NODES) -> list[str]:
+    return [node for node in nodes if cluster.find_watcher(node)]
+
+
+def await_members(cluster: Cluster) -> None:
+    for node in NODES:
+        cluster.wait_for(lambda status: all(member.manager for member in status.nodes), node)
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[Cluster]:
+    (tmp_path / "cluster.conf").write_text(CONFIG)
+    with tempfile.TemporaryDirectory() as short:
+        paths = LabPaths(directory=Path(short, "lab"))
+        daemon = ("env", "-u", "STANDFAST_WATCHDOG", *node_daemon_command(paths))
+        options = LabOptions(
+            directory=paths.directory, config=tmp_path / "cluster.conf", daemon=daemon, watchdogs=True
+        )
+        with Lab.up(options) as lab:
+            made = Cluster(lab)
+            try:
+                await_members(made)
+                made.run("clusvcadm -e web -m vapp1")
+                yield made
+            finally:
+                print(paths.log("all").read_text())
+
+
+def test_watchdogs_are_armed_on_all_nodes_or_none(cluster: Cluster) -> None:
+    pid, device = (
+        cluster.run(FIND_SERVICE, "vapp1"),
+        Path(cluster.run("printenv STANDFAST_WATCHDOG", "vapp3").strip()),
+    )
+    hidden = device.rename(device.with_name("hidden"))
+    refusal = cluster.lab.node("vapp2").run(ENABLE.split())
+    assert (refusal.returncode, f"vapp3: {device}" in refusal.stderr) == (1, True), refusal
+    eventually(lambda: not list_armed(cluster))
+    hidden.rename(device)
+
+    assert "vapp3 (simulated)" in cluster.run(ENABLE)
+    assert list_armed(cluster) == list(NODES)
+    assert not json.loads(cluster.run(f"{ENABLE} --json"))["changed"]
+    cluster.run("standfast node restart-daemon", "vapp1")
+    assert json.loads(cluster.run(f"{DISABLE} --json"))["changed"]
+    eventually(lambda: not list_armed(cluster))
+    assert (cluster.run(FIND_SERVICE, "vapp1"), cluster.list_resets()) == (pid, [])
+
+
+@pytest.mark.long
+def test_hung_node_is_reset_before_the_failover_and_arms_its_watchdog_again(cluster: Cluster) -> None:
+    cluster.run(ENABLE)
+    cluster.lab.freeze("vapp1")
+    cluster.wait_for(lambda status: any(one.owner in NODES[1:] for one in status.services or ()))
+    assert cluster.list_resets() == ["vapp1 is reset: its watchdog has expired"]
+    await_members(cluster)
+    assert list_armed(cluster) == list(NODES)
+    assert "watchdog" in cluster.run("standfast why vapp1")
+
+    cluster.lab.operate_daemon("vapp1", DaemonAction.STOP)
+    cluster.run(DISABLE)
+    eventually(lambda: not list_armed(cluster))
+    assert len(cluster.list_resets()) == 1
