@@ -80,6 +80,12 @@ def test_only_that_service_fails_over_before_the_fencing(size):
     assert list_blocking_victims(cluster.state)
 
 
+def test_cold_start_alone_does_not_wait_for_the_probes_of_a_service_that_requires_fencing():
+    cluster = UnfencedCluster(VIP, DB)
+    cluster.tell("dies 1", "dies 2", "boots 1")
+    assert (cluster.list_hosts("vip"), cluster.list_hosts("db")) == ([1], [])
+
+
 @pytest.mark.parametrize("has_devices", [False, True])
 def test_lost_node_blocks_nothing_and_is_fenced_only_if_it_has_a_device(has_devices):
     cluster = UnfencedCluster(VIP, has_devices=has_devices)

@@ -78,10 +78,14 @@ class SchedulerContext(Struct, frozen=True, kw_only=True):
 
         These start together, so that placement does not depend on the order in which probes finish. A record from an
         earlier configuration may be new only because all daemons have restarted.
+        A service with requires=quorum does not wait while a node is lost, whose probes end only with its fencing.
         """
-        return (
-            record.is_new and self.is_probing and record.running_definition >= self.placement.config_version
-        )
+        if not (record.is_new and self.is_probing):
+            return False
+        service = self.placement.services.get(record.name)
+        if self.victims and service is not None and not service.requires_fencing:
+            return False
+        return record.running_definition >= self.placement.config_version
 
     @property
     def reachable(self) -> frozenset[NodeId]:
