@@ -22,11 +22,7 @@ def check_pointer(check: Inspection) -> None:
             require_program(check, path) for path in programs
         ):
             return
-        retry(
-            create_driver(env).check_access,
-            lambda error: isinstance(error, ProviderError),
-            _RETRY_S,
-            _RETRY_S,
-        )
+        driver, limit_s = create_driver(env), 0 if request.is_proposal else _RETRY_S  # a plan cannot wait
+        retry(driver.check_access, lambda error: isinstance(error, ProviderError), limit_s, _RETRY_S)
     except ProviderError as error:
         check.report_fault(f'pointer "{check.resource.name}": {error}', error.remedy)
