@@ -157,6 +157,14 @@ def test_locks_require_the_fencing():
     assert list_blocking_victims(cluster.state)
 
 
+def test_leader_moves_for_its_follower_while_another_service_awaits_startup_fencing():
+    follower = make_service("app", 3, rules='<colocate service="vip"/>')
+    cluster = UnfencedCluster(VIP, follower, DB, PROXY, size=3, begin="begin 1 2")
+    assert set(cluster.world.machines[2].truth) == {"service:vip", "service:app", "copy:proxy@node2"}
+    cluster.tell("start_fails service:app 2", "check service:app failed")
+    assert cluster.list_hosts("vip") == cluster.list_hosts("app") == [1]
+
+
 def test_node_without_quorum_stops():
     cluster = UnfencedCluster(VIP, size=3)
     cluster.tell("cut 1,3 2")

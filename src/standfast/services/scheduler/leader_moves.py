@@ -112,7 +112,9 @@ def _iter_possible_moves(
 ) -> Iterator[tuple[LeaderMove, ServiceRecord]]:
     """Yield the moves that are allowed now, each with a stopped follower that would start afterwards."""
     placement, owner = context.placement, record.owner
-    if owner is None or context.locked or context.start_obstacle or context.returning or context.is_probing:
+    if owner is None or context.locked or context.start_obstacle or context.returning:
+        return
+    if context.is_probing and (service.requires_fencing or not context.victims):  # a victim answers no probe
         return
     if not has_stopped_follower(record.name, placement) or not is_dependency_met(service, placement):
         return
