@@ -16,7 +16,7 @@ from standfast.ledger.line_fields import (
     get_requester_fields,
 )
 from standfast.wire.ledger import DAEMON_STARTED, EXEMPT, WOKE, LedgerLine
-from standfast.wire.reasons import ReasonCode
+from standfast.wire.reasons import OWNER_LOST, ReasonCode
 
 _EVENT_TEMPLATES = {
     "member.lost": "{subject} was lost: {text}",
@@ -230,6 +230,8 @@ def _describe_service_event(line: LedgerLine) -> str:
             return f"runs on {line.node}{f', its start took {took}' if took else ''}"
         case "stopping":
             return f"has to stop on {line.node}{since}"
+        case "stopped" | "recovering" if get_reason(line) == OWNER_LOST:
+            return "does not wait for fencing, because it has requires=quorum"
         case "stopped" | "recovering":
             return f"is stopped{f', which took {took}' if took else ''}"
         case "recoverable":

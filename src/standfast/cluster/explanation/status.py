@@ -325,6 +325,8 @@ def _describe_node(node: Participant, nodeid: NodeId, time_s: int, *, drained: b
     if drained and state is not None:
         summary = "it is drained and accepts no services"
         return summary + format_drained_note_suffix(state.rollout, state.name_of(nodeid)), summary
+    if state is not None and (offline := state.fence.victim(nodeid)):
+        return f"it is offline: {offline.reason}", str(offline.reason)
     fenced = None if state is None or _is_online(node, nodeid) else describe_fenced_node(state, nodeid)
     return ("", "") if fenced is None else (fenced.text, fenced.problem)
 
