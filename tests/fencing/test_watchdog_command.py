@@ -15,7 +15,8 @@ from standfast.lab.layout import LabPaths, node_daemon_command
 
 pytestmark = [pytest.mark.lab, pytest.mark.timing]
 NODES = ("vapp1", "vapp2", "vapp3")
-CONFIG = """<cluster name="lab" config_version="1"><fence_daemon post_join_delay="600"/><clusternodes>
+CONFIG = """<cluster name="lab" config_version="1"><totem token="3000"/>
+    <fence_daemon post_join_delay="600"/><clusternodes>
     <clusternode name="vapp1" nodeid="1"/><clusternode name="vapp2" nodeid="2"/><clusternode name="vapp3" nodeid="3"/>
     </clusternodes><rm><service name="web" autostart="0"><process name="p" command="/bin/sleep 9002"/></service></rm>
     </cluster>"""
@@ -79,9 +80,13 @@ def test_hung_node_is_reset_before_the_failover_and_arms_its_watchdog_again(clus
     assert cluster.list_resets() == ["vapp1 is reset: its watchdog has expired"]
     await_members(cluster)
     assert list_armed(cluster) == list(NODES)
+
+    cluster.run("standfast fence node vapp1 --yes")  # ends the lease of a node that can still record it
+    await_members(cluster)
+    assert "its lease has expired, so its watchdog resets it" in cluster.paths.log("vapp1").read_text()
     assert "watchdog" in cluster.run("standfast why vapp1")
 
     cluster.lab.operate_daemon("vapp1", DaemonAction.STOP)
     cluster.run(DISABLE)
     eventually(lambda: not list_armed(cluster))
-    assert len(cluster.list_resets()) == 1
+    assert len(cluster.list_resets()) == 2
