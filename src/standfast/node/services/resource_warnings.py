@@ -19,7 +19,10 @@ from standfast.wire.resource_state import ResourceState, find_resource_state
 
 TEXT = "is running but degraded"
 START_WARNING = "start.warning"
-_CONFLICT_REMEDY = "reconnect that machine, or reset it if it hangs (for proxy ARP, set arp_probe=0 with: standfast resource set)"
+_CONFLICT_REMEDY = (
+    "reconnect that machine, or reset it if it hangs "
+    "(for proxy ARP, set arp_probe=0 with: standfast resource set)"
+)
 
 Note = Callable[[str, str, str], None]
 
