@@ -111,9 +111,11 @@ class DeclaredPacemaker:
         "crm_resource --move -r {service} --node {node} $([ {service} != postgresql ] || echo --promoted)\n"
         f"{_WAIT}; crm_resource --clear -r {{service}}"
     )
-    restart = "\n".join(
-        f"crm_resource -r {{service}} --meta {change}; {_WAIT}"
-        for change in ("--set-parameter target-role -v Stopped", "--delete-parameter target-role")
+    # Between the stop and the start, `--wait` would also wait for the slow starts of the other services.
+    restart = (
+        "crm_resource -r {service} --meta --set-parameter target-role -v Stopped\n"
+        "while crm_resource -r {service} --locate 2>&1 | grep -q 'is running'; do sleep 1; done\n"
+        f"crm_resource -r {{service}} --meta --delete-parameter target-role; {_WAIT}"
     )
     standby = f"crm_standby --node {{node}} --update on; {_WAIT}"
     unstandby = "crm_standby --node {node} --delete"
