@@ -27,6 +27,17 @@ def increment_in_redis(server: socket) -> int:
 
 
 def increment_in_mariadb(server: socket) -> int:
+    value = _execute_in_mariadb(server, b"update client.counter set n = last_insert_id(n + 1)")[2:]
+    return value[0] if value[0] < 0xFC else int.from_bytes(value[1:3], "little")
+
+
+def read_in_mariadb(server: socket) -> None:
+    _execute_in_mariadb(server, b"select n into @n from client.counter")
+
+
+def _execute_in_mariadb(server: socket, statement: bytes) -> bytes:
+    """Return the OK packet of a statement that has no result set."""
+
     def send(sequence: int, packet: bytes) -> None:
         server.sendall(struct.pack("<HxB", len(packet), sequence) + packet)
 
@@ -38,10 +49,10 @@ def increment_in_mariadb(server: socket) -> int:
     receive()
     send(1, struct.pack("<IIB23x", _MARIADB_CAPABILITIES, 1 << 16, 8) + b"client\0\0")
     receive()
-    send(0, b"\x03update client.counter set n = last_insert_id(n + 1)")
-    value = receive()[2:]
+    send(0, b"\x03" + statement)
+    reply = receive()
     send(0, b"\x01")
-    return value[0] if value[0] < 0xFC else int.from_bytes(value[1:3], "little")
+    return reply
 
 
 def increment_in_postgresql(server: socket) -> int:
