@@ -186,6 +186,13 @@ CASES = (
         "redis config_file=@",
         "not-ready: @ is not valid: the server rejects line 1",
     ),
+    ("echo 'prot 1' >@", "ocf:heartbeat:redis config=@", "not-ready: @ is not valid: .* line 1"),
+    (
+        r"printf '[mysqld]\nprot=1\n' >@",
+        "ocf:heartbeat:mariadb config=@ node_list=a",
+        "not-ready: .* line 2 of @",
+    ),
+    (r"printf '[mysqld]\nport=1\n' >@", "ocf:heartbeat:mariadb config=@ node_list=a", "ready"),
     ("mkdir @", "redis directory=@", 'not-ready: user "redis" cannot write to @'),
     ("mount -m -t tmpfs -o ro none @", "redis directory=@", "not-ready: @ is on a read-only file system"),
     ("mount -m -t tmpfs -o size=4k none @; echo >@/x", "redis directory=@", "not-ready: .* of @ is full"),

@@ -25,6 +25,7 @@ from standfast.agents.readiness.programs import (
 from standfast.agents.readiness.servers import require_server_program
 from standfast.agents.servers.mysql import query_default_data_directory
 
+_MARIADB, _REDIS = "/usr/sbin/mariadbd", "/usr/bin/redis-server"
 _POSTGRES_PROGRAMS = ("usr/lib/postgresql/{}/bin/postgres", "usr/pgsql-{}/bin/postgres")
 _POSTGRES_VERSION = re.compile(r"/(?:etc|var/lib)/postgresql/([\d.]+)/")
 _REDIS_END = "port standfast-end-of-check"  # every version rejects it, and so exits before it starts
@@ -45,7 +46,7 @@ def check_mysql(check: Inspection) -> None:
     users = [option.removeprefix("--user=") for option in options if option.startswith("--user=")]
     account = check.require_user(users[-1] if users else "mysql")
     main = choose_file(check.get("config_file"), "/etc/my.cnf", "/etc/mysql/my.cnf")
-    config = read_config_files(check, main, "!include|!includedir", base="/", members="*.cnf")
+    config = _read_option_files(check, main)
     if not program or not config.is_complete:
         return
     done = run_query((program, f"--defaults-file={main}", "--print-defaults"))
@@ -73,6 +74,38 @@ def check_mysql(check: Inspection) -> None:
         check.require_port(settings.get("port", "3306"), check.get("listen_address") or configured)
     if program.endswith("mariadbd"):
         _check_mariadb_options(check, program, main, options, config)
+
+
+def check_ocf_database(check: Inspection) -> None:
+    """Check the syntax of the files with which an OCF agent starts the distribution's MariaDB or Redis.
+
+    The files are not compared between nodes, because each replica has settings of its own.
+    """
+    kind, facts = check.resource.type.lower().removeprefix("ocf.heartbeat."), check.facts.copy()
+    if kind == "redis" and check.get("bin") in {"", _REDIS}:
+        main = _find_ocf_config(check, _REDIS, "/etc/redis/redis.conf", "/etc/redis.conf")
+        if main and (config := read_config_files(check, main, "include", base="/")).is_complete:
+            _check_redis_syntax(check, _REDIS, config, check.require_user(check.get("user") or "redis"))
+    elif kind in {"galera", "mariadb"} and check.get("binary") in {"", "/usr/bin/mysqld_safe", _MARIADB}:
+        main = _find_ocf_config(check, _MARIADB, "/etc/mysql/my.cnf", "/etc/my.cnf")
+        if main and (config := _read_option_files(check, main)).is_complete:
+            _check_mariadb_options(
+                check, _MARIADB, main, shlex.split(check.get("additional_parameters")), config
+            )
+    check.facts = facts
+
+
+def _find_ocf_config(check: Inspection, program: str, *defaults: str) -> str:
+    """Return the server's main file, or "" if it is uncertain. The agents' defaults depend on the distribution."""
+    files = [
+        path for path in ([check.get("config")] if check.get("config") else defaults) if Path(path).is_file()
+    ]
+    is_binary = Path(program).is_file() and read_head(program).startswith(ELF_MAGIC)
+    return files[0] if len(files) == 1 and is_binary and not check.find_provider() else ""
+
+
+def _read_option_files(check: Inspection, main: str) -> ConfigFiles:
+    return read_config_files(check, main, "!include|!includedir", base="/", members="*.cnf")
 
 
 def _check_mariadb_options(

@@ -72,6 +72,8 @@ def check_service(batch: Batch, service: ServiceToCheck) -> ServiceResult:
     for resource in service.resources:
         check.resource = resource
         _run_check(programs.check_external_agent if resource.agent else _check_builtin_resource, check)
+        if resource.type.startswith("ocf."):
+            _run_check(databases.check_ocf_database, check)
         check.earlier.append(resource)
     check.resource = ResourceToCheck(type="", name="")
     if not service.is_active_here:

@@ -1,12 +1,13 @@
 """Checks the services and guests that a move, restart or standby interrupts: that they can start, and then serve.
 
-Clones and live migrations have their own rules.
+Promotions and live migrations have their own rules, and the scheduler waits for a restarted copy to serve.
 """
 
 from collections.abc import Callable, Iterable, Sequence
 from time import monotonic
 
 from standfast.alerting.problem_builder import shorten_service_name
+from standfast.conf.instances import get_configured_name
 from standfast.ids import InstanceKind, ServiceName, get_instance_kind
 from standfast.linux.waiting import pause
 from standfast.operations.daemon_client import ANSWER_S_MAX, DaemonRequestSender, extract_status
@@ -30,18 +31,22 @@ def find_failing_starts(
     Placement prefers ready nodes. If a target is not ready, all nodes therefore check, and `predict` is asked again.
     """
     running = {row.name for row in status.services or () if row.state == "started"}
-    names = running.intersection(row.service for row in status.readiness)
+    checked = {row.service for row in status.readiness}
+    names = {name for name in running if get_configured_name(name) in checked}
     targets = {name: node for name, node in index_start_nodes(moves).items() if name in names}
     found = find_start_obstacles(ask, targets, sorted(set(targets.values())))
-    if not any(one.node == targets[name] for name in found for one in found[name]):
+    if not any(
+        one.node == node for name, node in targets.items() for one in found.get(get_configured_name(name), ())
+    ):
         return {}
     found = find_start_obstacles(ask, targets, [node.name for node in status.nodes if node.manager])
     return {
-        name: replace_unprintable(
-            f"{shorten_service_name(name)} cannot start on {node}: {one.cause}{one.remedy and '; '}{one.remedy}"
+        get_configured_name(name): replace_unprintable(
+            f"{shorten_service_name(get_configured_name(name))} cannot start on {node}: "
+            f"{one.cause}{one.remedy and '; '}{one.remedy}"
         )
         for name, node in index_start_nodes(predict()).items()
-        for one in reversed(found.get(name, ()))
+        for one in reversed(found.get(get_configured_name(name), ()))
         if one.node == node
     }
 
@@ -52,12 +57,12 @@ def describe_refusal(failing: dict[ServiceName, str], override: str = "--force")
 
 
 def index_start_nodes(moves: Iterable[Move]) -> dict[ServiceName, str]:
-    """Return the node on which each interrupted ordinary service or guest starts again."""
+    """Return the node on which each interrupted service, guest or copy starts again."""
     return {
         one.service: one.target
         for one in moves
         if one.source and one.target and not one.keeps_running
-        if get_instance_kind(one.service) in (InstanceKind.SERVICE, InstanceKind.VM)
+        if get_instance_kind(one.service) in (InstanceKind.SERVICE, InstanceKind.VM, InstanceKind.COPY)
     }
 
 
