@@ -54,6 +54,27 @@ class EndpointVerdict(Struct, frozen=True):
         )
 
 
+class StartTimes:
+    """When one node has seen each instance's start end. `now_s` is that node's monotonic time.
+
+    A record's own times omit any wait before the agent's start, such as for the notifications of a clone.
+    """
+
+    def __init__(self) -> None:
+        self._starting: list[ServiceName] = []
+        self._ended_s: dict[ServiceName, float] = {}
+
+    def observe_state(self, state: ClusterState, now_s: float) -> None:
+        """Note that the starts which the previous state showed have lasted until now."""
+        self._ended_s.update(dict.fromkeys(self._starting, now_s))
+        self._starting = [record.name for record in state.services if record.state is ServiceState.STARTING]
+
+    def estimate_running_s(self, state: ClusterState, record: ServiceRecord, now_s: float) -> float:
+        """Return how long a started instance has run."""
+        recorded_s = max(0, state.wall_s - record.transition_s - record.start_ms // 1000 - 1)
+        return min(recorded_s, now_s - self._ended_s.get(record.name, now_s - recorded_s))
+
+
 def list_checking_members(state: ClusterState, record: ServiceRecord) -> list[Member]:
     """Return the owner of a started instance, then the possible observers in order; nothing for any other instance."""
     owner = None if record.owner is None else state.member(record.owner)

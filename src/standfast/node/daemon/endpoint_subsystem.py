@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.participant_events import EndpointsChecked
 from standfast.cluster.services.endpoints import (
+    StartTimes,
     find_replication_source,
     get_checked_definition,
     judge_endpoints,
@@ -51,6 +52,7 @@ class EndpointSubsystem(Subsystem):
         self._changed = asyncio.Event()
         self._monitor = EndpointMonitor(self._wake_from_thread)
         self._state: ClusterState | None = None
+        self._starts = StartTimes()
         self._checks: dict[tuple[ServiceName, tuple[int, ...], Endpoint], MonitoredEndpoint] = {}
         self._reported: dict[ServiceName, EndpointResults] = {}
 
@@ -89,6 +91,7 @@ class EndpointSubsystem(Subsystem):
         earlier, self._checks = self._checks, {}
         results: dict[ServiceName, EndpointResults] = {}
         if (state := self._state) is not None:
+            self._starts.observe_state(state, time.monotonic())
             for record, endpoint in self._iter_assignments(state):
                 source = find_replication_source(state, record) if endpoint.checks_replication else record
                 if source is None or is_restarting_in_place(state, record):
@@ -144,12 +147,12 @@ class EndpointSubsystem(Subsystem):
         if (path := setup.agents.programs[ENDPOINT.type].path) != ENDPOINT.type:
             endpoint = Endpoint(name=endpoint.name, error=f"{path} replaces the built-in endpoint agent")
         # A new daemon or observer must not grant the startup_wait of a service that has run for long.
-        started_s = max(one.transition_s + one.start_ms // 1000 for one in (record, source))
-        running_s = max(0, state.wall_s - started_s - 1)
+        now_s = time.monotonic()
+        running_s = min(self._starts.estimate_running_s(state, one, now_s) for one in (record, source))
         return MonitoredEndpoint(
             endpoint.bind_to_node((node and node.address) or state.name_of(record.owner)),
             is_owner=record.owner == setup.me.nodeid,
-            startup_until_s=time.monotonic() + endpoint.startup_wait_s - (0 if record.intent else running_s),
+            startup_until_s=now_s + endpoint.startup_wait_s - (0 if record.intent else running_s),
             get_last_start_s=partial(self._services.get_last_start_s, record.name),
         )
 
