@@ -142,14 +142,15 @@ def _continue_after_stop(
     must_relocate = isinstance(proposal, Start) and proposal.intent.goal is Goal.RELOCATE
     if must_relocate and copies.has_spares and copies.rank_spares(decide):
         return abandon_start(record, now_ms, Code.FAIL, record.because)
-    return None if must_relocate and _is_being_succeeded(record, copies, decide) else proposal
+    hands_over = must_relocate or (intent.goal is Goal.RESTART and copies.clone.notify)
+    return None if hands_over and _is_being_succeeded(record, copies, decide) else proposal
 
 
 def _is_being_succeeded(record: ServiceRecord, copies: CopySet, decide: Decide) -> bool:
-    """Return True while another copy takes over this failed copy's role. A start that hangs would delay that."""
+    """Return True while another copy takes over this copy's role, which would have to wait for its start."""
     context = copies.context
     for role in () if copies.clone.replication else copies.primaries:
-        if role.intent is None or role.intent.origin != record.pinned_to:
+        if role.intent is None or (role.intent.origin or role.last_owner) != record.pinned_to:
             continue
         step = decide_primary(role, context.placement.services[role.name], None, context, decide)
         promoting = role.owner if role.state is ServiceState.STARTING else None
