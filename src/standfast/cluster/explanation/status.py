@@ -58,7 +58,7 @@ from standfast.conf.redact import redact_value
 from standfast.decoding import collapse_to_line
 from standfast.fencing.device_checks import filter_current_reports
 from standfast.ids import NodeId
-from standfast.services.clones.agent_election import is_election_pending
+from standfast.services.clones.agent_election import is_election_pending, is_election_planned
 from standfast.services.clones.copy_set import CopySet
 from standfast.services.clones.rolling_change import explain_change_obstacle, is_change_pending
 from standfast.services.defects import DefectBoundary
@@ -409,7 +409,7 @@ def _build_service_status(
         debug_node="" if record.debug_node is None else state.name_of(record.debug_node),
         unconfirmed_on=tuple(state.name_of(nodeid) for nodeid in record.may_run_on if nodeid != owner),
         has_old_resources=may_run_removed_resources(record),
-        planned=is_planned(record, state, context),
+        planned=is_planned(record, state, context) or is_election_planned(record, context, time_s),
         cause=find_service_cause(record, state, context, explanation.text),
         preferred_node=find_preferred_node(record, context),
         change_obstacle=explain_change_obstacle(record, CopySet(record.name, context))

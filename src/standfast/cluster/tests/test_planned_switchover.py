@@ -1,12 +1,14 @@
 """Planned operations on clones whose OCF agents manage the replication, with real participants."""
 
 import pytest
+from msgspec.structs import replace
 
 from standfast.cluster.explanation.endpoint_events import list_endpoint_events
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.participant_events import CheckFailed, EndpointsChecked
 from standfast.cluster.services.copy_checks import list_switchover_objections
+from standfast.cluster.services.endpoints import StartTimes
 from standfast.cluster.state import DrainRequest
 from standfast.cluster.tests.constrained_cluster import EMPTY_NODES, ConstrainedCluster, load_config
 from standfast.cluster.tests.test_impairment import warn
@@ -82,6 +84,49 @@ def test_event_log_has_the_beginning_and_the_end_of_stopped_replication():
         "endpoint check reports stopped replication",
         "endpoint check answers",
     ]
+
+
+def test_wait_before_a_promotion_does_not_shorten_the_startup_wait():
+    cluster = start_cluster((), clone='primaries="1" notify="0"')
+    cluster.tell("agents by hand")
+    cluster.write(1, "master-db", "1")
+    witness = StartTimes()
+    witness.observe_state(cluster.state, 0)
+    cluster.tell("ended 1 primary:db ok")
+    state = replace(cluster.state, wall_s=cluster.state.wall_s + 70)
+    role = state.service("primary:db")
+    witness.observe_state(state, 70)
+    witness.observe_state(state, 72)
+    assert witness.estimate_running_s(state, role, 72) == 2
+    assert StartTimes().estimate_running_s(state, role, 72) > 60
+
+
+@pytest.mark.parametrize("how", ["restart", "change"])
+def test_successor_is_promoted_before_the_former_primary_starts_again(how):
+    cluster = start_cluster(check="")
+    begin_rolling(cluster, how, check="")
+    tasks = cluster.world.agents.tasks
+    starts = [task.service for _, task in tasks if type(task).__name__ == "StartService"]
+    assert starts[-2:] == ["primary:db", "copy:db@node1"]
+
+
+@pytest.mark.parametrize("cause", [RESTART, "drain 1 by=1", "crash"])
+def test_election_alerts_only_after_a_failure_or_if_it_is_late(cause):
+    def has_alert(after_s):
+        problems = build_status(cluster, after_s).problems
+        return any(one.severity is Severity.DOWN and not one.planned for one in problems)
+
+    follower = '<service name="vip"><colocate service="db" role="primary"/><after service="db" role="primary"/></service>'
+    cluster = ConstrainedCluster(write_clone("mariadb", check="") + follower)
+    cluster.write(1, "master-db", "1")
+    cluster.write(1, "master-db", None)
+    if cause == "crash":
+        cluster.world.feed(cluster.world.machines[1], CheckFailed("copy:db@node1", "it has exited"))
+    cluster.tell("settle" if cause == "crash" else cause)
+    assert (has_alert(20), has_alert(100)) == (cause == "crash", True)
+    cluster.tell("agents by hand")
+    cluster.write(2, "master-db", "1")
+    assert (has_alert(20), has_alert(100)) == (cause == "crash", True)
 
 
 def test_notice_ends_with_a_check_that_restarts_nothing():

@@ -21,13 +21,26 @@ def is_election_pending(role: ServiceRecord, context: SchedulerContext, time_s: 
     return time_s - role.transition_s <= ELECTION_S_MAX and bool(list_election_candidates(role, context))
 
 
+def is_election_planned(role: ServiceRecord, context: SchedulerContext, time_s: int) -> bool:
+    """Return True during a timely election and its promotion, unless the former primary has failed or is lost."""
+    if role.removed or not is_primary(role.name) or role.last_owner not in context.reachable:
+        return False
+    copies = CopySet(role.name, context)
+    former = copies.get_copy(role.last_owner)
+    if former is None or any(record.failed_on or record.down_since_s for record in (former, role)):
+        return False
+    if role.state is ServiceState.STARTING:
+        return _has_electing_agent(copies) and time_s - role.transition_s <= ELECTION_S_MAX
+    return is_election_pending(role, context, time_s)
+
+
 def list_election_candidates(role: ServiceRecord, context: SchedulerContext) -> list[NodeId]:
     """Return the nodes whose agents are about to elect the successor of a primary; none if no election is due."""
     is_vacant = role.state is ServiceState.STOPPED and not (role.parked or role.frozen or role.removed)
     if not (is_vacant and is_primary(role.name)) or role.last_owner is None:
         return []
     copies = CopySet(role.name, context)
-    if all(one.type.lower() != _ELECTING_AGENT for one in walk_resources((copies.service.element,))):
+    if not _has_electing_agent(copies):
         return []
     nodes = [copy.owner for copy in copies.started if copy.owner is not None]
     has_winner = not get_promotion_scores(role.name, context.placement).keys().isdisjoint(nodes)
@@ -52,3 +65,7 @@ def explain_missing_scores(role: ServiceRecord, context: SchedulerContext) -> st
         f"no copy has a promotion score, and the agents may be waiting for the data on {', '.join(absent)}; "
         'return it to service, or see "Starting without a node" in the manual'
     )
+
+
+def _has_electing_agent(copies: CopySet) -> bool:
+    return any(one.type.lower() == _ELECTING_AGENT for one in walk_resources((copies.service.element,)))
