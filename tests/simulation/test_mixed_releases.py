@@ -38,7 +38,8 @@ ORDERS = mark_long_after(2, permutations((1, 2, 3)))
 RELEASED_FAMILIES = [
     family
     for family in ScenarioFamily
-    if family not in ("watchdog", "qdisk", "locks", "clones", "maintenance", "replication", "probe", "stop")
+    if family
+    not in ("watchdog", "qdisk", "locks", "clones", "maintenance", "replication", "probe", "stop", "requires")
 ]
 SEEDS = int(os.environ.get("STANDFAST_MIXED_SEEDS", "4"))  # for each kind and set of releases
 SETTING = ("nodes 1 2 3", "service web", "service db", "service mail depend=db")

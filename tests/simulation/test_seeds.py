@@ -37,6 +37,7 @@ BATCHES = {
     ScenarioFamily.READINESS: (3, 3),
     ScenarioFamily.STOP: (8, 3),
     ScenarioFamily.REPLICATION: (4, 2),
+    ScenarioFamily.REQUIRES: (10, 3),
 }
 """The seeds in a batch, and the number of batches. All batches but the first are in the long tier."""
 

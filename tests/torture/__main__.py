@@ -41,6 +41,7 @@ MODES = {
     "postgresql": "use replicated PostgreSQL and a client that writes numbered rows",
     "postgresql-hangs": "like --postgresql, and make the database's disks and processes hang",
     "probe": "turn the power probe on, and cut the power more often",
+    "requires-quorum": "mix services with and without requires=quorum, and change them while fencing is impossible",
 }
 OCF_KINDS = ("clones", "commands")
 
@@ -112,6 +113,10 @@ class Campaign:
                 f" ({counts['switchover on 2 nodes']} on two nodes), {counts['forced promotion']} forced promotions,"
                 f" {counts['row']} acknowledged rows, {counts['kept slot']} kept slots,"
                 f" {counts['wrong edit']} wrong edits, {counts['restore']} restores"
+            )
+        if "requires-quorum" in modes:
+            results += (
+                f", {counts['failover']} failovers without fencing, {counts['overlap']} permitted overlaps"
             )
         if "postgresql-hangs" in modes:
             results += f", {counts['hung disk']} hung disks, {counts['hung process']} hung processes"
@@ -225,6 +230,8 @@ def _parse_options() -> argparse.Namespace:
             parser.error(f"--only {part} does not apply to the rounds of --hosts")
     if "disks" in options.modes and all(one != "disks" for _, one in list_combinations(options.modes)):
         parser.error("--commands needs power fencing; add another workload for --disks")
+    if {"hosts", "requires-quorum"} <= set(options.modes):
+        parser.error("--requires-quorum does not apply to the rounds of --hosts")
     options.minutes = options.minutes or (math.inf if options.seeds else 10)
     return options
 

@@ -85,11 +85,15 @@ class Judge:
             self._newest_holders[mode] = event
         self.lock_nodes.add(event.node)
 
+    def check_overlap(self, event: Event, other: Event) -> None:
+        """Judge a write of an instance that `other` had replaced; raises Violation."""
+        raise Violation(
+            f"ran twice: {event.server} wrote on {event.node} after another instance had written on {other.node}"
+        )
+
     def _check_write(self, event: Event) -> None:
-        if successor := self._successors.get(event.instance):
-            raise Violation(
-                f"ran twice: {event.server} wrote on {event.node} after another instance had written on {successor.node}"
-            )
+        if successor := self._successors.pop(event.instance, None):
+            self.check_overlap(event, successor)
         last = self.last_writes.get(event.server, event)
         if last.instance != event.instance:
             self._successors[last.instance] = event

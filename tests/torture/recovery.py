@@ -41,7 +41,8 @@ def await_recovery(trial: Trial) -> None:
         ]
         version = trial.expected.find_active_version(running)
         problems += _attend_cluster(trial, version)
-        problems += _start_lock_clients(trial)
+        if trial.workload.variant.has_fence_device:  # locks require fencing
+            problems += _start_lock_clients(trial)
         if not problems and running == previous:
             break
         if problems and time.monotonic() > deadline:

@@ -36,6 +36,7 @@ from tests.torture.postgresql.workload import DatabaseWorkload
 from tests.torture.recovery import await_recovery
 from tests.torture.report.isolated_faults import check_isolated_faults
 from tests.torture.report.judge import check_report
+from tests.torture.requires_quorum import trial as quorum_trial
 from tests.torture.standby import boot_isolated_standby
 from tests.torture.statements.judge import check_statements
 from tests.torture.statements.lost_node import check_statements_before_fencing
@@ -143,6 +144,14 @@ def get_kind(variant: Variant) -> Kind:
         )
     if variant.hosts:
         return Kind(HostWorkload, HostTrial, HostTrial.await_start, None, operators.ServiceOperator)
+    if variant.requires_quorum:
+        return Kind(
+            quorum_trial.QuorumWorkload,
+            quorum_trial.QuorumTrial,
+            await_recovery,
+            quorum_trial.run_round,
+            None,
+        )
     return Kind(Workload, Trial, await_recovery, _run_round, None, await_recovery)
 
 

@@ -9,6 +9,7 @@ from tests.simulation.breakages import SOURCE, Breakage
 from tests.torture.breakages import TORTURE_BREAKAGES
 from tests.torture.expectations import DISABLED, DRAINED, Decision, Expectations
 from tests.torture.judge import Event, Judge, Violation
+from tests.torture.requires_quorum.trial import MERGE_S, OverlapJudge
 
 from standfast.conf.model import ResourceElement
 
@@ -104,3 +105,19 @@ def test_lock_holder_with_an_outdated_token_is_rejected(line: str) -> None:
 def test_planted_bug_matches_the_source(breakage: Breakage) -> None:
     for edit in breakage.edits:
         assert (SOURCE / edit.file).read_text().count(edit.old) == 1
+
+
+def judge_overlap(old_version: int, new_version: int, time_s: int) -> OverlapJudge:
+    """Only version 2 has requires="quorum". The nodes have merged at time 0."""
+    judge = OverlapJudge(lambda *_: "", lambda _server, version: version == 2)
+    versions = f"version n1 db 1/{old_version}", f"version n2 db 2/{new_version}"
+    for line in (*versions, "write n1 db 1", "write n2 db 2", "write n1 db 1"):
+        judge.check_event(Event(str(time_s), *line.split()))
+    return judge
+
+
+def test_overlap_needs_requires_quorum_on_both_nodes_and_a_recent_loss() -> None:
+    assert judge_overlap(2, 2, MERGE_S).overlaps
+    for case in ((1, 2, 0), (2, 1, 0), (2, 2, MERGE_S + 1)):
+        with pytest.raises(Violation, match="ran twice"):
+            judge_overlap(*case)

@@ -18,7 +18,7 @@ from standfast.devtools.simulation.config.structural_edits import Services, drop
 from standfast.resources.special_attributes import INDEPENDENT
 
 DATABASE_KINDS = ("postgresql", "postgresql-hangs")
-WORKLOADS = ("services", "clones", "commands", "endpoints", *DATABASE_KINDS)
+WORKLOADS = ("services", "clones", "commands", "endpoints", *DATABASE_KINDS, "requires-quorum")
 FENCINGS = ("disks", "probe")
 OCF_PROVIDERS = Path("/usr/lib/ocf/resource.d")
 PROGRAMS = Path(__file__).with_name("programs")
@@ -45,6 +45,8 @@ class Variant(NamedTuple):
     hosts: bool = False
     endpoints: bool = False
     recover: bool = False  # a lasting failure of the endpoint is a failure of its service
+    requires_quorum: bool = False  # some services have requires="quorum"
+    has_fence_device: bool = True
     serial: int = 0  # rises by one from each seed to the next with the same combination and size
 
     @classmethod
@@ -77,6 +79,8 @@ class Variant(NamedTuple):
             hosts=hosts,
             endpoints=workload == "endpoints",
             recover=workload == "endpoints" and first,
+            requires_quorum=workload == "requires-quorum",
+            has_fence_device=workload != "requires-quorum" or first or needs_lab,
             serial=cycle + position,
         )
 
@@ -108,7 +112,9 @@ class Variant(NamedTuple):
             f"fence disks: {self.fence_disks}, quorum disks: {self.quorum_disk:d}": self.disks,
             "storage fencing"
             if self.storage_fencing
-            else f"fence action {self.fence_action}": not self.disks,
+            else f"fence action {self.fence_action}": self.has_fence_device and not self.disks,
+            "no fence device": not self.has_fence_device,
+            "requires=quorum": self.requires_quorum,
             "power probe": self.power_probe,
         }
         return ", ".join(text for text, is_present in features.items() if is_present)
@@ -210,6 +216,7 @@ class Workload:
             port = "" if self.variant.disks else f'port="{node}"'
             device = f'<device name="fence" {port} action="%s"/>'
             fence = f'<fence><method name="1">{device % self.variant.fence_action}</method></fence>'
+            fence *= self.variant.has_fence_device
             unfence = f"<unfence>{device % 'on'}</unfence>" if storage else ""
             nodes += (
                 f'<clusternode name="{node}" nodeid="{number}">{fence}{unfence}{settings}</clusternode>\n'
@@ -219,11 +226,12 @@ class Workload:
             cman = '<quorumd enabled="1" label="torture"/>'
         polling = ' status_poll_interval="2"' if self.variant.clones else ""
         probe = ' power_probe="1"' if self.variant.power_probe else ""
+        device = f'<fencedevice name="fence" {self._render_fence_attributes(power)}/>'
         path = self.directory / f"{version}.conf"
         path.write_text(f"""<cluster name="torture" config_version="{version}">
 <clusternodes>{nodes}</clusternodes>
 {cman}<totem token="{self.TOKEN_MS}"/><fence_daemon post_join_delay="{self.POST_JOIN_DELAY_S}"{probe}/>
-<fencedevices><fencedevice name="fence" {self._render_fence_attributes(power)}/></fencedevices>
+<fencedevices>{device * self.variant.has_fence_device}</fencedevices>
 <rm{polling}>{self.render_marker(version)}
 {self.render_services(services)}</rm></cluster>
 """)

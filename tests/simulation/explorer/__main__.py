@@ -7,7 +7,7 @@ import time
 from collections.abc import Sequence
 from itertools import product
 
-from tests.simulation.explorer.clusters import LAYOUTS, WORKLOADS
+from tests.simulation.explorer.clusters import LAYOUTS, QUORUM_WORKLOADS, WORKLOADS
 from tests.simulation.explorer.remedies import list_remedies
 from tests.simulation.explorer.search import THEMES, Search, Violation, take_step
 from tests.simulation.explorer.steps import list_steps
@@ -22,7 +22,8 @@ def main(argv: Sequence[str]) -> int:
     """Return 0 if all rules hold, 1 after a violation, and 2 for a wrong argument."""
     parser = argparse.ArgumentParser(prog=COMMAND, description=__doc__, allow_abbrev=False)
     parser.add_argument("--layout", nargs="+", choices=LAYOUTS, default=LAYOUTS, help="default: each")
-    parser.add_argument("--workload", nargs="+", choices=WORKLOADS, default=WORKLOADS, help="default: each")
+    workloads = (*WORKLOADS, *QUORUM_WORKLOADS)
+    parser.add_argument("--workload", nargs="+", choices=workloads, default=workloads, help="default: each")
     parser.add_argument("--theme", nargs="+", choices=THEMES, default=["all"], help="default: all")
     parser.add_argument("--depth", type=int, default=2, help="the number of steps (default: 2)")
     parser.add_argument("--keep-going", action="store_true", help="print each distinct violation")

@@ -16,32 +16,44 @@ WORKLOADS = {
     "clone": '<clone primaries="1" notify="1">',
     "replicated": '<clone primaries="1" replication="degrade">',
 }
+QUORUM_WORKLOADS = ("mixed", "mixed-no-device", "quorum-no-device")
+"""Like `follower`, with requires="quorum" for web or for all services."""
 DB, VIP, WEB = SERVICES = ("service:db", "service:vip", "service:web")
 PRIMARY = "primary:db"
 MOVABLE_ADDRESS = "192.0.2.4"
 
 
 @cache
-def build_config(layout: str, workload: str, version: int = 1) -> Cluster:
-    """Return a cluster in which vip follows db, and web is unrelated. Version 2 moves an address from web to vip."""
+def build_config(
+    layout: str, workload: str, version: int = 1, *, is_moved: bool = False, is_toggled: bool = False
+) -> Cluster:
+    """Return a cluster in which vip follows db, and web is unrelated.
+
+    `is_moved`: an address has moved from web to vip. `is_toggled`: web has lost its requires="quorum".
+    """
     count, quorum = LAYOUTS[layout]
+    fence = '<fence><method name="1"><device name="pdu" port="{}"/></method></fence>'
+    device = '<fencedevice name="pdu" agent="fence_story"/>'
+    if workload.endswith("no-device"):
+        fence = device = ""
+    web = 'requires="quorum"' if workload in QUORUM_WORKLOADS and not is_toggled else ""
+    others = 'requires="quorum"' if workload.startswith("quorum") else ""
     nodes = "".join(
-        f'<clusternode name="node{n}" nodeid="{n}">'
-        f'<fence><method name="1"><device name="pdu" port="{n}"/></method></fence></clusternode>'
+        f'<clusternode name="node{n}" nodeid="{n}">{fence.format(n)}</clusternode>'
         for n in range(1, count + 1)
     )
-    clone = WORKLOADS[workload]
+    clone = WORKLOADS.get(workload, "")
     server = '<ocf.test.server name="server"/>' if clone else '<ip address="192.0.2.1"/>'
     leader = 'service="db" role="primary"' if clone else 'service="db"'
     movable = f'<ip address="{MOVABLE_ADDRESS}"/>'
     text = f"""<cluster name="story" config_version="{version}">{quorum}<clusternodes>{nodes}</clusternodes>
-      <fencedevices><fencedevice name="pdu" agent="fence_story"/></fencedevices>
+      <fencedevices>{device}</fencedevices>
       <rm>
-        {clone}<service name="db">{server}</service>{clone and "</clone>"}
-        <service name="vip">
-          <colocate {leader}/><after {leader}/><ip address="192.0.2.2"/>{movable if version == 2 else ""}
+        {clone}<service name="db" {others}>{server}</service>{clone and "</clone>"}
+        <service name="vip" {others}>
+          <colocate {leader}/><after {leader}/><ip address="192.0.2.2"/>{movable if is_moved else ""}
         </service>
-        <service name="web"><ip address="192.0.2.3"/>{movable if version == 1 else ""}</service>
+        <service name="web" {web}><ip address="192.0.2.3"/>{"" if is_moved else movable}</service>
       </rm></cluster>"""
     loaded = load("cluster.conf", text.encode())
     assert loaded.cluster is not None, loaded.lines
@@ -54,6 +66,18 @@ def list_resources(config: Cluster, instance: str) -> frozenset[str]:
         return frozenset({instance})
     service = next(service for service in config.rm.services if service.name == instance)
     return frozenset(child.get("address") for child in service.element.children if child.type == "ip")
+
+
+def list_quorum_services(config: Cluster) -> set[str]:
+    return {service.name for service in config.rm.services if not service.requires_fencing}
+
+
+def read_edits(config: Cluster) -> dict[str, bool]:
+    """Return the keyword arguments of `build_config` that give this configuration."""
+    return {
+        "is_moved": MOVABLE_ADDRESS in list_resources(config, VIP),
+        "is_toggled": WEB not in list_quorum_services(config),
+    }
 
 
 def get_group(instance: str) -> str:

@@ -3,6 +3,7 @@
 from hashlib import sha256
 
 from msgspec import msgpack
+from tests.simulation.explorer.clusters import read_edits
 from tests.simulation.explorer.machine import ExploredMachine
 from tests.simulation.explorer.world import ExploredWorld
 
@@ -11,7 +12,12 @@ from standfast.cluster.store import durable_store
 from standfast.cluster.store.durable_store import Store
 from standfast.services.state.record import ServiceRecord
 
-_KINDS_WITH_PLAIN_VALUES = {durable_store.SERVICE, durable_store.DRAIN, durable_store.CONFIG}
+_KINDS_WITH_PLAIN_VALUES = {
+    durable_store.SERVICE,
+    durable_store.DRAIN,
+    durable_store.CONFIG,
+    durable_store.WAIVER,
+}
 
 
 def compute_fingerprint(world: ExploredWorld) -> bytes:
@@ -43,6 +49,7 @@ def _summarize_machine(machine: ExploredMachine) -> list:
             machine.is_initialized,
             machine.race,
             machine.disk.config_version,
+            read_edits(machine.disk),
         ),
         (machine.active, machine.truth, machine.trees, machine.overdue),
         [(type(task).__name__, getattr(task, "service", "")) for task in machine.blocked],

@@ -2,6 +2,8 @@
 
 from enum import StrEnum
 
+from tests.simulation.explorer.clusters import list_quorum_services, list_resources
+
 from standfast.cluster.fencing.fence_race_history import FenceRaceHistories
 from standfast.cluster.state import ClusterState
 from standfast.cluster.tests.story_machine import Machine
@@ -39,6 +41,14 @@ class ExploredMachine(Machine):
     @property
     def is_quorate(self) -> bool:
         return self.state is not None and self.daemon.session.quorate is True
+
+    def list_protected_resources(self) -> set[str]:
+        """Return the active resources, except those that this machine runs under requires="quorum"."""
+        config = self.daemon.session.config if self.daemon else self.disk
+        trees = {
+            service.name: list_resources(config, service.name) for service in config.rm.services
+        } | self.trees
+        return self.active.difference(*(trees[name] for name in list_quorum_services(config)))
 
     def set_fault(self, fault: Fault | None) -> None:
         self.fault, self.overdue = fault, set()

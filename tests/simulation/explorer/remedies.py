@@ -7,6 +7,7 @@ from tests.simulation.explorer.world import ExploredWorld
 
 from standfast.wire.health import RemedyOperation
 
+DROPPED_UPDATE = "dropped-update"  # the warning asks the operator to repeat a change
 _VERBS = {
     RemedyOperation.CLEANUP: "cleanup",
     RemedyOperation.ENABLE: "enable",
@@ -34,5 +35,7 @@ def list_remedies(world: ExploredWorld) -> Iterator[str]:
     for remedy in filter(None, (problem.remedy for problem in problems)):
         for target in remedy.targets or (remedy.node,):
             yield f"{_VERBS[remedy.operation]} {target.removeprefix('service:').removeprefix('node')}".strip()
+    if any(problem.key.startswith(DROPPED_UPDATE) for problem in problems):
+        yield "resource-move"
     if problems or world.open_requests:
         yield "wait"

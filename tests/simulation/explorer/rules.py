@@ -5,9 +5,17 @@ S1, S6 and the invariants of the state must also hold within a step, so the worl
 
 from collections.abc import Iterator
 
-from tests.simulation.explorer.clusters import DB, SERVICES, WEB, get_group
+from tests.simulation.explorer.clusters import (
+    DB,
+    SERVICES,
+    WEB,
+    get_group,
+    list_quorum_services,
+    list_resources,
+)
 from tests.simulation.explorer.machine import ExploredMachine, Fault
-from tests.simulation.explorer.steps import parse_step
+from tests.simulation.explorer.remedies import DROPPED_UPDATE
+from tests.simulation.explorer.steps import EDITS, parse_step
 from tests.simulation.explorer.world import ExploredWorld
 
 from standfast.cluster.maintenance.node_marks import list_active_marks
@@ -27,6 +35,8 @@ _PROMISES_START = {"standby", "unstandby", "relocate", "restart", "resource-move
 def list_violations(before: ExploredWorld, step: str, after: ExploredWorld) -> Iterator[str]:
     """Yield each rule that a step has violated."""
     yield from _check_fencings(after)
+    yield from _check_overlaps(before, after)
+    yield from _check_failover(before, step, after)
     yield from _check_interruptions(before, step, after)
     if step.split(maxsplit=1)[0] in _PROMISES_START:
         yield from _check_planned_stops(before, after)
@@ -87,6 +97,9 @@ def _list_causes(before: ExploredWorld, step: str, after: ExploredWorld) -> set[
             or (host is named and verb in _VACATES_NODE)
         ):
             groups.add(get_group(name))
+    for pair in after.overlaps:  # a merge ends one of two instances
+        common = set.intersection(*(before.machines[nodeid].active for nodeid in pair))
+        groups.update(get_group(name) for name in SERVICES if common & list_resources(before.cluster, name))
     for machine in before.machines.values():  # a failed stop is repeated
         groups.update(get_group(name) for name, phase in machine.truth.items() if phase == BROKEN)
     if verb in ("unstandby", "node-maintenance-off"):  # the services return
@@ -126,6 +139,36 @@ def _check_interruptions(before: ExploredWorld, step: str, after: ExploredWorld)
         yield f"{'S11' if is_foreign_fault else 'S8'}: {name} is stopped on {machine.name} without a cause"
 
 
+def _check_overlaps(before: ExploredWorld, after: ExploredWorld) -> Iterator[str]:
+    """Two nodes share a resource only while one is lost, during the step that merges them, or until a stop can succeed."""
+
+    def is_apart(world: ExploredWorld, pair: tuple[int, int]) -> bool:
+        first, second = map(world.machines.get, pair)
+        return not (first.daemon and second.daemon and world.are_connected(first, second))
+
+    def overlaps(world: ExploredWorld, pair: tuple[int, int]) -> bool:
+        first, second = map(world.machines.get, pair)
+        return bool(first.active & second.active)
+
+    for pair in sorted(after.overlaps):
+        is_stuck = any(m.blocked or BROKEN in m.truth.values() for m in map(after.machines.get, pair))
+        is_ending = overlaps(before, pair) and (is_stuck or not overlaps(after, pair))
+        if not is_ending and not is_apart(after, pair):
+            yield f"V1: node{pair[0]} and node{pair[1]} have the same resource, although neither is lost"
+
+
+def _check_failover(before: ExploredWorld, step: str, after: ExploredWorld) -> Iterator[str]:
+    """When a healthy cluster loses a node, each quorate partition runs the services with requires="quorum"."""
+    if step.split(maxsplit=1)[0] not in ("power-loss", "isolate") or before.problems:
+        return
+    machines = after.machines.values()
+    for machine in (machine for machine in machines if machine.is_quorate):
+        active = set().union(*(other.active for other in machines if after.are_connected(machine, other)))
+        for name in sorted(list_quorum_services(machine.disk)):
+            if not list_resources(machine.disk, name) <= active:
+                yield f"V2: {name} does not fail over without fencing"
+
+
 def _check_fencings(world: ExploredWorld) -> Iterator[str]:
     for fencer, victim in world.fencings:
         if victim.daemon and not victim.fault and world.are_connected(fencer, victim):
@@ -152,7 +195,7 @@ def _check_planned_stops(before: ExploredWorld, after: ExploredWorld) -> Iterato
 def _check_progress(world: ExploredWorld) -> Iterator[str]:
     """If the healthy nodes have quorum, they serve and finish their moves without any repair."""
     state = world.console and world.console.state
-    if not state or world.failed_devices:
+    if not state or world.failed_devices or not world.has_fence_device:
         return
     healthy = [machine for machine in world.machines.values() if machine.is_quorate and not machine.fault]
     if 2 * len(healthy) < len(world.machines) or (world.console not in healthy and state.fence.victims):
@@ -238,6 +281,8 @@ def _has_maintenance_freeze(world: ExploredWorld, state: ClusterState) -> bool:
 
 def _has_cause(world: ExploredWorld, problem: Problem) -> bool:
     """Return True if something in the world, or an earlier step, accounts for a problem of this kind."""
+    if problem.key.startswith(DROPPED_UPDATE):  # both sides of a partition must have made one
+        return sum(step.split()[0] in EDITS for step in world.path) > 1 and "reconnect" in world.path
     machines, state = world.machines.values(), world.console.state
     verbs = {step.split()[0] for step in world.path}
     absent = {m.name for m in machines if not m.daemon or not world.are_connected(m, world.console)}

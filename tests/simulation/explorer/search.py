@@ -17,6 +17,7 @@ THEMES = {
     "power-loss node-start",
     "full-stops": "cluster-stop cluster-start stops-fail repair power-loss daemon-restart confirm-stopped",
     "impairments": "cannot-fork disk-fails repair standby node-stop crash wait",
+    "requires": "toggle-requires resource-move isolate reconnect power-loss node-start fence-device-fails",
     "all": "",
 }
 """The verbs that each theme combines. Fewer verbs allow a deeper search."""

@@ -2,7 +2,16 @@
 
 from collections.abc import Iterator
 
-from tests.simulation.explorer.clusters import DB, PRIMARY, SERVICES, WEB, build_config, list_resources
+from tests.simulation.explorer.clusters import (
+    DB,
+    PRIMARY,
+    QUORUM_WORKLOADS,
+    SERVICES,
+    WEB,
+    build_config,
+    list_resources,
+    read_edits,
+)
 from tests.simulation.explorer.machine import ExploredMachine, Fault
 from tests.simulation.explorer.world import ExploredWorld
 
@@ -20,6 +29,7 @@ from standfast.wire.reasons import ReasonCode
 
 TIMEOUT_MS = 125_000  # longer than an agent call is retried, and than two retries of a failed start
 TIMEOUTS_MAX = 3  # that expire one after another during a `wait`
+EDITS = {"resource-move": "is_moved", "toggle-requires": "is_toggled"}
 _DECISIONS = ("enable", "disable", "freeze", "unfreeze")
 
 
@@ -35,6 +45,7 @@ def list_steps(world: ExploredWorld) -> Iterator[str]:
         yield "cluster-start"
     if console and console.is_quorate:
         yield from _list_cluster_commands(console.state)
+        yield from _list_edits(world, console.state)
         yield from _list_node_commands(world, console.state)
         yield from _list_service_commands(world, console.state)
     elif console and world.layout == "three" and sum(m.is_powered for m in world.machines.values()) == 1:
@@ -61,7 +72,9 @@ def parse_step(world: ExploredWorld, step: str) -> tuple[str, str | None, Explor
 def perform_step(world: ExploredWorld, step: str) -> None:
     """Carry out a step, and let the cluster react to it."""
     verb, service, machine = parse_step(world, step)
-    if service:
+    if verb in EDITS:
+        _edit_config(world, EDITS[verb], machine or world.console)
+    elif service:
         _act_on_service(world, verb, service, machine)
     elif machine:
         _act_on_node(world, verb, machine)
@@ -82,7 +95,8 @@ def _list_faults(world: ExploredWorld) -> Iterator[str]:
         if machine.daemon and not has_fault:
             yield from (f"{fault} {nodeid}" for fault in Fault)
     if not world.failed_devices:
-        yield "fence-device-fails"
+        if world.has_fence_device:
+            yield "fence-device-fails"
         if world.layout == "qdevice":
             yield "quorum-device-fails"
     for name, host in world.locate_services().items():
@@ -94,7 +108,18 @@ def _list_cluster_commands(state: requests.ClusterState) -> Iterator[str]:
     yield from ("cluster-stop", "fence-check")
     yield "maintenance-off" if state.maintenance else "maintenance-on"
     yield "unlock" if state.locked else "lock"
-    if state.config.config_version == 1:
+
+
+def _list_edits(world: ExploredWorld, state: requests.ClusterState) -> Iterator[str]:
+    """With requires="quorum", edits can be undone, and each quorate partition can make its own."""
+    if world.workload in QUORUM_WORKLOADS:
+        rivals = [
+            f" {n}"
+            for n, m in world.machines.items()
+            if m.is_quorate and not world.are_connected(m, world.console)
+        ]
+        yield from (verb + place for verb in EDITS for place in ("", *rivals))
+    elif state.config.config_version == 1:
         yield "resource-move"
 
 
@@ -221,15 +246,19 @@ def _act_on_cluster(world: ExploredWorld, verb: str) -> None:
             world.submit(requests.MaintenanceRequest, action=MaintenanceAction(verb.partition("-")[2]))
         case "lock" | "unlock":
             world.submit(requests.LockRequest, locked=verb == "lock")
-        case "resource-move":
-            config = build_config(world.layout, world.workload, version=2)
-            world.submit(requests.ConfigRequest, document="version 2", cluster=config)
         case "fence-check":
             world.submit(requests.CheckRequest)
         case "expect-one-vote":
             world.submit(requests.ExpectedRequest, votes=1)
         case _:
             raise ValueError(f'"{verb}" is not a step')
+
+
+def _edit_config(world: ExploredWorld, edit: str, machine: ExploredMachine) -> None:
+    edits, version = read_edits(machine.state.config), machine.state.config.config_version + 1
+    edits[edit] = not edits[edit]
+    config = build_config(world.layout, world.workload, version, **edits)
+    world.submit(requests.ConfigRequest, machine, document=f"version {version} {edits}", cluster=config)
 
 
 def _start_node(world: ExploredWorld, machine: ExploredMachine) -> None:

@@ -35,6 +35,9 @@ SEARCHES = [
     "two replicated impairments 2",
     "three clone impairments 2",
     "qdevice replicated partitions 3",
+    "two mixed-no-device requires 3",
+    "two quorum-no-device requires 3",
+    "three mixed requires 2",
 ]
 LONG_SEARCHES = [
     *(f"two follower {theme} 6" for theme in ("partitions", "freezes", "maintenance", "full-stops")),
@@ -45,6 +48,8 @@ LONG_SEARCHES = [
     "three follower impairments 3",
     *(f"three replicated {theme} 3" for theme in ("maintenance", "full-stops")),
     "qdevice replicated impairments 3",
+    "two quorum-no-device all 2",
+    "qdevice mixed-no-device requires 4",
 ]
 REGRESSIONS = [
     ("two", "follower", "crash db; crash db"),
@@ -53,6 +58,7 @@ REGRESSIONS = [
     ("qdevice", "replicated", "disk-fails 1; crash db; wait"),
     ("two", "clone", "node-maintenance-on 1; maintenance-on; move-by-hand web 2"),
     ("three", "follower", "disk-fails 1; node-stop 2; node-stop 1"),
+    ("two", "quorum-no-device", "isolate 1; resource-move; resource-move; resource-move 2"),
 ]
 LONG = [pytest.mark.long, pytest.mark.timeout(3600)]
 

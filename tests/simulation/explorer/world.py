@@ -1,10 +1,11 @@
 """The story world, with the parts that stories operate by hand running by themselves: monitors, fencing and disks."""
 
 from collections import deque
+from itertools import combinations
 from types import MethodType
 
 from tests.simulation.explorer.agents import ResourceAgents
-from tests.simulation.explorer.clusters import DB, PRIMARY, VIP, WEB, build_config, list_resources
+from tests.simulation.explorer.clusters import DB, PRIMARY, VIP, WEB, WORKLOADS, build_config, list_resources
 from tests.simulation.explorer.database import Database
 from tests.simulation.explorer.machine import ExploredMachine, Fault
 
@@ -50,7 +51,8 @@ class ExploredWorld(StoryWorld):
         }
         self.agents = ResourceAgents(self)
         self.database = Database(self) if workload == "replicated" else None
-        self.leader = DB if workload == "follower" else PRIMARY
+        self.leader = PRIMARY if WORKLOADS.get(workload) else DB
+        self.has_fence_device = bool(self.cluster.nodes[0].methods)
         self.fencing_by_hand = True
         self.failed_devices: set[str] = set()  # "fence", "quorum"
         self.vote_holder = 1  # the quorum device votes for the partition of this node
@@ -74,6 +76,7 @@ class ExploredWorld(StoryWorld):
         self.requests, self.outcomes = [], {}
         self.interruptions: list[tuple[ExploredMachine, str]] = []
         self.fencings: list[tuple[ExploredMachine, ExploredMachine]] = []  # snapshots of fencer and victim
+        self.overlaps: set[tuple[int, int]] = set()  # the nodes that have had the same resource
         self.inquorate: set[int] = set()  # the nodes that had to stop their services
         for machine in self.machines.values():
             machine.took, machine.lived = [], []
@@ -121,7 +124,11 @@ class ExploredWorld(StoryWorld):
             clients=0,
             add_local_facts=self._add_device_vote,
         )
-        return [problem for problem in status.problems if problem.kind != ProblemKind.FENCE_DEVICE_UNTESTED]
+        lasting = {ProblemKind.FENCE_DEVICE_UNTESTED}
+        services = (service for machine in self.machines.values() for service in machine.disk.rm.services)
+        if not self.has_fence_device and any(service.requires_fencing for service in services):
+            lasting.add(ProblemKind.FENCE_DEVICE_MISSING)
+        return [problem for problem in status.problems if problem.kind not in lasting]
 
     def _add_device_vote(self, status: Status) -> Status:
         if self.layout != "qdevice":
@@ -231,7 +238,11 @@ class ExploredWorld(StoryWorld):
         return True
 
     def can_fence(self, machine: ExploredMachine) -> bool:
-        return "fence" not in self.failed_devices and machine.fault is not Fault.CANNOT_FORK
+        return (
+            self.has_fence_device
+            and "fence" not in self.failed_devices
+            and machine.fault is not Fault.CANNOT_FORK
+        )
 
     def _decide_race(self, machine: ExploredMachine) -> RaceDecision:
         """Apply the daemon's race policy. The client network works, so a peer answers there if it has power."""
@@ -280,10 +291,11 @@ class ExploredWorld(StoryWorld):
             machine.race = history.update_fence_race_history(machine.race, state, machine.nodeid)
 
     def _check_owners(self) -> None:
-        seen: set[str] = set()
-        for machine in self.machines.values():
-            assert seen.isdisjoint(machine.active), f"S1: {min(seen & machine.active)} is active on two nodes"
-            seen |= machine.active
+        for pair in combinations(self.machines.values(), 2):
+            if common := pair[0].active & pair[1].active:
+                common &= pair[0].list_protected_resources() | pair[1].list_protected_resources()
+                assert not common, f"S1: {min(common)} is active on two nodes"
+                self.overlaps.add((pair[0].nodeid, pair[1].nodeid))
 
 
 def _list_warnings(machine: ExploredMachine) -> tuple[Remark, ...]:

@@ -9,7 +9,7 @@ from enum import StrEnum
 from msgspec import Struct
 
 from standfast.cluster.locks.table import Claim
-from standfast.conf.model import Cluster
+from standfast.conf.model import Cluster, Service
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.agent_call import AgentOperation
 from standfast.wire.health import Problem
@@ -450,6 +450,7 @@ class ConfigActivatedOnNode(Struct, frozen=True):
     nodeid: NodeId
     version: int
     content: int
+    services: tuple[Service, ...] = ()
 
 
 class StateAtPosition(Struct, frozen=True):

@@ -55,6 +55,7 @@ from standfast.devtools.simulation.scenarios.maintenance import draw_maintenance
 from standfast.devtools.simulation.scenarios.operations import add_operations, draw_operations_scenario
 from standfast.devtools.simulation.scenarios.quorum_disk import draw_quorum_disk_scenario
 from standfast.devtools.simulation.scenarios.replication import draw_replication_scenario
+from standfast.devtools.simulation.scenarios.requires_quorum import draw_requires_quorum_scenario
 from standfast.devtools.simulation.scenarios.self_fencing import draw_self_fencing_scenario
 from standfast.devtools.simulation.scenarios.structural import draw_config_edit_scenario, draw_failovers
 from standfast.devtools.simulation.scenarios.two_node_partition import draw_two_node_partition
@@ -97,6 +98,7 @@ class ScenarioFamily(StrEnum):
     OPERATIONS = "operations"  # the same clusters, with one operation or defect at a time
     READINESS = "readiness"  # operations or all faults, with readiness results that may be wrong
     STOP = "stop"  # faults and other commands during a full stop
+    REQUIRES = "requires"  # services with and without requires="quorum", and missing or failing fence devices
 
 
 class Result(Struct, frozen=True, kw_only=True):
@@ -139,6 +141,7 @@ _SCENARIO_GENERATORS: dict[ScenarioFamily, Callable[[int], Scenario]] = {
     ScenarioFamily.MAINTENANCE: draw_maintenance_scenario,
     ScenarioFamily.READINESS: _draw_readiness_scenario,
     ScenarioFamily.STOP: draw_full_stop_scenario,
+    ScenarioFamily.REQUIRES: draw_requires_quorum_scenario,
     ScenarioFamily.PARTS: variants.draw_with_missing_agents,
 }
 
@@ -262,7 +265,7 @@ def _recover_unattended(world: World) -> list[str]:
     """Let the cluster recover unattended, fencing missing nodes, and return the violations.
 
     Machines that are neither members nor victims (they left, were rejected or were fenced manually) are
-    powered on.
+    powered on. So are victims, if there is no fence device.
     """
     until_ms = world.time.now_ms + ALONE_MS
     while world.time.now_ms < until_ms:
@@ -279,7 +282,8 @@ def _recover_unattended(world: World) -> list[str]:
         if _needs_operator(world) and _find_converged_state(world) is not None:
             return []
         for machine in world.machines.values():
-            if state.member(machine.nodeid) is None and state.fence.victim(machine.nodeid) is None:
+            will_be_fenced = world.scenario.has_fence_device and state.fence.victim(machine.nodeid)
+            if state.member(machine.nodeid) is None and not will_be_fenced:
                 fault_effects.start(world, machine)
     if _find_quorate_state(world) is None:
         return ["L1 those that are there could be quorate, and do not begin"]

@@ -45,6 +45,8 @@ class Scenario(Struct, frozen=True, kw_only=True):
     silent_votes: int = 0  # of a quorum device that does not run, or of `quorum_disk`
     quorum_disk: QuorumDisk | None = None
     devices: tuple[Device, ...] = ()  # for fencing; empty: a socket of its own for each machine
+    has_fence_device: bool = True
+    quorum_services: int = 0  # how many begin with requires="quorum"; requires `structural`
     power_probe: bool = False  # with `devices`
     wires: NetworkTopology | None = None  # client network of a two-node cluster; None: not simulated
     readiness: bool = False  # nodes report whether services would start, sometimes wrongly

@@ -166,6 +166,7 @@ class World:
             self.machines[nodeid].diskless = self.machines[nodeid].blank = True
         self.operators = Operators(self.time, self.chronicle, self.counts)
         self.clients = ClientNetwork(scenario.wires, ids, self.time, self.chronicle)
+        self.fences.has_device = scenario.has_fence_device
         self.fences.lag_ms = 0 if scenario.wires is None else LAG_MS
         self.self_fencing: SimulatedSelfFencing | None = (
             None if scenario.fence_disks is None else SimulatedSelfFencing(self)
@@ -505,6 +506,7 @@ class World:
                             machine.nodeid,
                             effect.cluster.config_version,
                             hash(effect.cluster),
+                            effect.cluster.rm.services,
                         )
                     )
             case participant_effects.AnswerRequest():

@@ -36,6 +36,8 @@ def build_initial_config(scenario: Scenario, version: int) -> model.Cluster:
         )
         for n in range(1, scenario.nodes + 1)
     )
+    if not scenario.has_fence_device:
+        nodes = tuple(replace(node, methods=()) for node in nodes)
     if scenario.fence_disks is not None:
         nodes = _set_fence_disks(nodes, scenario.fence_disks)
     domain = model.FailoverDomain(
@@ -81,7 +83,7 @@ def build_initial_config(scenario: Scenario, version: int) -> model.Cluster:
             else None,
             disk=scenario.quorum_disk,
         ),
-        rm=draw_services(rng, scenario.services)
+        rm=draw_services(rng, scenario.services, scenario.quorum_services)
         if scenario.structural and scenario.policy is None
         else model.ResourceManager(domains=(domain,), services=services, status_poll_interval_s=CHECK_S),
     )

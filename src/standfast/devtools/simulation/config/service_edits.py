@@ -7,6 +7,8 @@ from msgspec.structs import replace
 from standfast.conf.model import Cluster, DomainMember, FailoverDomain, ResourceElement, Service
 from standfast.conf.policy_model import Constraint, OnFail
 from standfast.devtools.simulation.config.policy_configs import has_rule_conflicts, set_services
+from standfast.devtools.simulation.config.structural_edits import toggle_requires
+from standfast.devtools.simulation.config.structured_services import make_service
 from standfast.devtools.simulation.faults.fault import Edit
 from standfast.devtools.simulation.trees import BAD_SUFFIX, PART, STATEFUL, TYPO_SUFFIX
 from standfast.ids import ServiceName
@@ -50,6 +52,9 @@ def _change_service(service: Service, edit: Edit, rng: Random, tag: str) -> Serv
             return replace(service, domain=tag)
         case Edit.FAILBACK_DELAY if not is_replicated:
             return replace(service, domain=tag, failback_delay_s=FAILBACK_DELAY_S)
+        case Edit.REQUIRES:
+            toggled = make_service(toggle_requires(element))
+            return replace(service, element=toggled.element, requires_fencing=toggled.requires_fencing)
         case Edit.ON_FAIL:
             return replace(service, on_fail=rng.choice([one for one in OnFail if one is not service.on_fail]))
         case Edit.HARD_RECOVERY:

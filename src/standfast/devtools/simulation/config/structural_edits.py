@@ -16,6 +16,7 @@ from standfast.resources.special_attributes import INDEPENDENT
 
 SERVICES_MAX = 5
 MISSING_TYPE = "notinstalled"  # a resource type for which no node has an agent
+REQUIRES_QUORUM = ("requires", "quorum")
 
 Services = tuple[ResourceElement, ...]
 T = TypeVar("T")
@@ -85,10 +86,16 @@ def drop_resources_without_agent(services: Services) -> Services:
     )
 
 
+def toggle_requires(service: ResourceElement) -> ResourceElement:
+    """Add requires="quorum" to a service, or remove it."""
+    plain = tuple(pair for pair in service.attributes if pair != REQUIRES_QUORUM)
+    return replace(service, attributes=(*plain, REQUIRES_QUORUM) if plain == service.attributes else plain)
+
+
 def format_service_tree(service: ResourceElement) -> str:
-    """Return `name(resource, ...)`; an asterisk marks an independent subtree."""
+    """Return `name(resource, ...)`; an asterisk marks an independent subtree, and a tilde requires="quorum"."""
     parts = (f"{c.type}:{_get_name(c)}{'*' if c.get(INDEPENDENT) else ''}" for c in service.children)
-    return f"{_get_name(service)}({', '.join(parts)})"
+    return f"{_get_name(service)}{'~' * (REQUIRES_QUORUM in service.attributes)}({', '.join(parts)})"
 
 
 def _apply_edit(

@@ -23,8 +23,8 @@ _MOUNT = ResourceElement(
 _REFERENCE = ResourceElement(type=SHARED, attributes=(("ref", "shared"),))
 
 
-def draw_services(rng: Random, count: int) -> ResourceManager:
-    """Return the <rm> that a structural run begins with."""
+def draw_services(rng: Random, count: int, quorum_count: int) -> ResourceManager:
+    """Return the <rm> that a structural run begins with. The first `quorum_count` services require no fencing."""
     shares, services = rng.random() < 0.5, []
     for number in range(count):
         children = [_draw_resource(rng, f"r{number}{part}") for part in range(rng.choice((1, 2, 2, 3)))]
@@ -32,8 +32,12 @@ def draw_services(rng: Random, count: int) -> ResourceManager:
             children.append(_REFERENCE)
         recovery = rng.choice((Recovery.RESTART, Recovery.RESTART, Recovery.RELOCATE, Recovery.DISABLE))
         attributes = (("name", f"s{number}"), ("recovery", recovery.value))
+        element = ResourceElement(type="service", attributes=attributes, children=tuple(children))
+        if number < quorum_count or (quorum_count and rng.random() < 0.7):
+            parts = (_draw_resource(rng, f"r{number}{part}", (PART, "ip")) for part in range(len(children)))
+            element = replace(element, children=tuple(parts))
         services.append(
-            _make_service(ResourceElement(type="service", attributes=attributes, children=tuple(children)))
+            make_service(structural_edits.toggle_requires(element) if number < quorum_count else element)
         )
     return ResourceManager(resources=(_MOUNT,), services=tuple(services), status_poll_interval_s=CHECK_S)
 
@@ -67,19 +71,29 @@ def _make_next_version(cluster: Cluster, elements: structural_edits.Services) ->
     known = {service.name: service for service in cluster.rm.services}
     services = (
         replace(new, domain=known.get(new.name, new).domain, on_fail=known.get(new.name, new).on_fail)
-        for new in map(_make_service, elements)
+        for new in map(make_service, elements)
     )
     rm = replace(cluster.rm, services=tuple(services))
     return replace(cluster, config_version=cluster.config_version + 1, rm=rm)
 
 
-def _make_service(element: ResourceElement) -> Service:
+def make_service(element: ResourceElement) -> Service:
+    """Return the service of an element. With storage it loses requires="quorum", which validation would refuse."""
+    if element.get("requires") and any(child.type in ("fs", SHARED) for child in element.children):
+        element = structural_edits.toggle_requires(element)
     recovery = Recovery(element.get("recovery") or Recovery.RESTART)
-    return Service(name=ServiceName(f"service:{element.get('name')}"), element=element, recovery=recovery)
+    return Service(
+        name=ServiceName(f"service:{element.get('name')}"),
+        element=element,
+        recovery=recovery,
+        requires_fencing=not element.get("requires"),
+    )
 
 
-def _draw_resource(rng: Random, name: str) -> ResourceElement:
-    kind = rng.choice((PART, PART, "ip", "fs"))
+def _draw_resource(
+    rng: Random, name: str, kinds: tuple[str, ...] = (PART, PART, "ip", "fs")
+) -> ResourceElement:
+    kind = rng.choice(kinds)
     attributes = {
         PART: (("name", name), ("file", f"/etc/{name}")),
         "ip": (("address", f"10.{rng.randrange(256)}.{rng.randrange(256)}.{rng.randint(1, 254)}"),),

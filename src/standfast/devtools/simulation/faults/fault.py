@@ -268,6 +268,7 @@ class Edit(StrEnum):
     BAD_CHANGE = "bad change"  # a resource gets a value with which no start succeeds
     TYPO = "typo"  # a new resource, whose agent rejects every action
     FAILBACK_DELAY = "failback_delay"  # with a new failover domain that prefers one node
+    REQUIRES = "requires"  # from fencing to quorum, or back
 
 
 class EditService(Struct, frozen=True, tag=True):

@@ -42,6 +42,7 @@ class FenceAgents:
         self._feed = feed
         self._see = see
         self._switch = switch
+        self.has_device = True
         self.fails = 0
         self.slow = 0
         self.lies = 0
@@ -50,7 +51,7 @@ class FenceAgents:
     def begin(self, machine: Machine, daemon: Daemon, attempt: AttemptId, victim: Machine) -> None:
         """Run the agents of one attempt."""
         rng = self._rng
-        works = rng.randrange(100) >= self.fails
+        works = rng.randrange(100) >= self.fails and self.has_device
         lies = rng.randrange(100) < self.lies
         stubborn = rng.randrange(100) < STUBBORN
         ms = rng.randint(*FENCE_MS)

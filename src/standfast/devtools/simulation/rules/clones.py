@@ -33,6 +33,8 @@ class InstanceCount(InstanceRule):
     def check_start(self, one: Instance) -> Iterator[str]:
         """Count the other instances."""
         clones = [service.clone for service in one.list_definitions() if service.clone]
+        if not clones and not all(service.requires_fencing for service in one.list_definitions()):
+            return  # S1, S5 and V1 judge it
         limit = max((clone.primaries if one.is_primary else clone.copies for clone in clones), default=1)
         lost = [
             o for o in self.instances.unfenced if (o.service, o.is_primary) == (one.service, one.is_primary)

@@ -85,6 +85,7 @@ class FalseAlarm(InstanceRule):
         for removed, added in product(old - new, new - old):
             self._events[added] |= self._events[removed]
         for service in config.rm.services:
+            self._events[""].add("requires fencing" if service.requires_fencing else "requires quorum")
             if not service.autostart:
                 self._events[service.name].add("disable")
             if any(one.type == MISSING_TYPE for one in walk_resources(service.element.children)):
@@ -127,6 +128,11 @@ class FalseAlarm(InstanceRule):
                 return f"{service} on {problem.node}" in self._unfit
             case ProblemKind.FENCE_DEVICE_FAILED:
                 return problem.about in self._unfit
+            case ProblemKind.FENCE_DEVICE_MISSING:
+                may_need_one = not self._events[""].isdisjoint(("requires fencing", "update"))
+                return may_need_one and not all(node.methods for node in config.nodes)
+            case "dropped-update":
+                return config.two_node and {"update", "requires quorum"} <= self._events[""]
             case "handover":
                 return "update" in self._events[""]
             case "store" | "health":

@@ -1,6 +1,6 @@
 """Checks that a service runs on one machine at a time, and moves only when the old one can no longer run it.
 
-Pure.
+The exception is a service that has requires="quorum" on both machines; requires_quorum.py limits it. Pure.
 """
 
 from collections.abc import Sequence
@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.chronicle import Step
 from standfast.devtools.simulation.rules import verdict
+from standfast.devtools.simulation.rules.requires_quorum import QuorumServices
 from standfast.ids import NodeId, ServiceName
 
 
@@ -16,8 +17,11 @@ def check_one_owner(history: Sequence[Step]) -> verdict.Verdict:
     powered: set[NodeId] = set()
     cut_off: set[NodeId] = set()
     holders: dict[ServiceName, dict[NodeId, steps.ActualState]] = {}
+    waived = QuorumServices()
     for step in history:
         match step:
+            case steps.ConfigActivatedOnNode():
+                waived.record_config(step)
             case steps.PowerOn():
                 powered.add(step.nodeid)
             case steps.PowerOff():
@@ -33,7 +37,7 @@ def check_one_owner(history: Sequence[Step]) -> verdict.Verdict:
                     return verdict.make_unknown_verdict("S1", step.at_ms, text)
                 holding = holders.setdefault(step.service, {})
                 holding[step.nodeid] = truth
-                if clash := _describe_second_owner(step.service, holding, step.nodeid, cut_off):
+                if clash := _describe_second_owner(step.service, holding, step.nodeid, cut_off, waived):
                     return verdict.make_broken_verdict("S1", step.at_ms, clash)
             case steps.StorageAccessLost():
                 cut_off.add(step.nodeid)
@@ -41,7 +45,7 @@ def check_one_owner(history: Sequence[Step]) -> verdict.Verdict:
                 cut_off.discard(step.nodeid)
                 for service, holding in holders.items():
                     if step.nodeid in holding and (
-                        clash := _describe_second_owner(service, holding, step.nodeid, cut_off)
+                        clash := _describe_second_owner(service, holding, step.nodeid, cut_off, waived)
                     ):
                         return verdict.make_broken_verdict("S1", step.at_ms, clash)
             case _:
@@ -50,10 +54,15 @@ def check_one_owner(history: Sequence[Step]) -> verdict.Verdict:
 
 
 def _describe_second_owner(
-    service: ServiceName, holding: dict[NodeId, steps.ActualState], nodeid: NodeId, cut_off: set[NodeId]
+    service: ServiceName,
+    holding: dict[NodeId, steps.ActualState],
+    nodeid: NodeId,
+    cut_off: set[NodeId],
+    waived: QuorumServices,
 ) -> str:
     """Describe another machine on which the service is active and could cause damage, or return ""."""
-    other = next((n for n in holding if n != nodeid and not {n, nodeid} & cut_off), None)
+    others = (n for n in holding if n != nodeid and not {n, nodeid} & cut_off)
+    other = next((n for n in others if not waived.may_overlap((n, service), (nodeid, service))), None)
     return (
         ""
         if other is None
@@ -106,8 +115,11 @@ def check_fencing_before_recovery(history: Sequence[Step]) -> verdict.Verdict:
     there: dict[NodeId, set[ServiceName]] = {}
     left: dict[NodeId, set[ServiceName]] = {}
     cut_off: set[NodeId] = set()
+    waived = QuorumServices()
     for step in history:
         match step:
+            case steps.ConfigActivatedOnNode():
+                waived.record_config(step)
             case steps.ServiceStateChanged(truth=None):
                 there.get(step.nodeid, set()).discard(step.service)
             case steps.ServiceStateChanged():
@@ -126,9 +138,9 @@ def check_fencing_before_recovery(history: Sequence[Step]) -> verdict.Verdict:
             case steps.DaemonUp():
                 left.pop(step.nodeid, None)
             case steps.ServiceActionBegan(start=True) | steps.AgentCalled(starts=True):
-                other = next(
-                    (n for n, services in left.items() if n != step.nodeid and step.service in services), None
-                )
+                others = [n for n, services in left.items() if n != step.nodeid and step.service in services]
+                own = step.nodeid, step.service
+                other = next((n for n in others if not waived.may_overlap(own, (n, step.service))), None)
                 if other is not None:
                     text = f"{step.service} starts on node {step.nodeid} before node {other} was fenced"
                     return verdict.make_broken_verdict("S5", step.at_ms, text)

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from standfast.conf.instances import is_copy
 from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.chronicle import Step
+from standfast.devtools.simulation.rules.requires_quorum import QuorumServices
 from standfast.devtools.simulation.rules.verdict import Verdict, make_broken_verdict, make_held_verdict
 from standfast.devtools.simulation.trees import is_shared
 from standfast.ids import NodeId, ServiceName
@@ -18,16 +19,24 @@ PROBES_MAX = 2  # status checks of a half-started resource; more means that the 
 
 
 def resources_run_once(history: Sequence[Step]) -> Verdict:
-    """S1: no exclusive resource is on two machines that reach the storage, except as copies of a clone."""
+    """S1: no exclusive resource is on two machines that reach the storage, except as copies of a clone.
+
+    If its service has requires="quorum" on each of them, rule V1 applies instead.
+    """
     present: defaultdict[NodeId, dict[str, ServiceName]] = defaultdict(dict)
     cut_off: set[NodeId] = set()
+    waived = QuorumServices()
     for step in history:
         match step:
+            case steps.ConfigActivatedOnNode():
+                waived.record_config(step)
             case steps.ResourceStateChanged(truth=None):
                 present[step.nodeid].pop(step.resource, None)
             case steps.ResourceStateChanged() if not is_shared(step.resource):
                 present[step.nodeid][step.resource] = step.service
                 holders = [n for n in present if step.resource in present[n] and n not in cut_off]
+                if waived.may_overlap(*((n, present[n][step.resource]) for n in holders)):
+                    continue
                 if len(holders) > 1 and not all(is_copy(present[n][step.resource]) for n in holders):
                     places = " and ".join(f"node {n} ({present[n][step.resource]})" for n in holders)
                     return make_broken_verdict("S1", step.at_ms, f"{step.resource} is on {places}")

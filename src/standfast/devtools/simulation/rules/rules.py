@@ -26,6 +26,7 @@ from standfast.devtools.simulation.rules import (
     quorate,
     quorum_disk,
     replicas,
+    requires_quorum,
     resources,
 )
 from standfast.devtools.simulation.rules.instances import evaluate_instance_rules
@@ -46,6 +47,8 @@ RULES = (
     quorum_disk.check_one_partition_has_disk,
     quorum_disk.check_survivor_keeps_disk,
     ownership.check_one_owner,
+    requires_quorum.check_overlaps_end,
+    requires_quorum.check_failover_without_fencing,
     ownership.check_clean_leave,
     ownership.check_complete_starts,
     quorate.check_inquorate_node_stops,

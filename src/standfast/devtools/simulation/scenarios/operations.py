@@ -32,7 +32,7 @@ _WEIGHTS = _AMID_FAULTS | {
     faults.ReplaceNode: 3,
     faults.ConfirmStop: 2,
 }
-_EDITS = tuple(edit for edit in Edit if edit is not Edit.FAILBACK_DELAY)
+_EDITS = tuple(edit for edit in Edit if edit not in (Edit.FAILBACK_DELAY, Edit.REQUIRES))
 _REQUESTS = (
     *3 * (Operation.RELOCATE,),
     Operation.RESTART,
