@@ -8,6 +8,7 @@ from bench.managers.constrained import NODES, SITES, Scene
 from bench.managers.manager import WEB_SCRIPT, Command, Site, cluster_conf, must
 from tests.corosync.storm_lab import configuration
 from tests.corosync.storm_rig import SERVICE
+from typing_extensions import override
 
 from standfast.lab.cluster import Node
 from standfast.lab.layout import corosync_daemon_command
@@ -112,6 +113,7 @@ class StandfastWithoutFencing(Standfast):
     daemon = ("/bin/sh", "-ec", f'{WEB_SCRIPT} start; exec "$@"', "sh", *Standfast.daemon)
     totem = '<totem stall_tolerance="2.6s"/>'
 
+    @override
     def install(self, site: Site, node: Node) -> None:
         """Replace the cluster.conf."""
         text = re.sub(
