@@ -20,6 +20,7 @@ from standfast.cluster.attributes.facts import AttributesWritten, apply_attribut
 from standfast.cluster.config import activation, staging
 from standfast.cluster.direct_requests import DIRECT_REQUESTS
 from standfast.cluster.fencing.distrusted_devices import apply_check_report, record_device_evidence
+from standfast.cluster.fencing.offline_nodes import clear_rejoined_victim
 from standfast.cluster.fencing.service_release import end_interrupted_stop, release_services
 from standfast.cluster.fencing.victim_last_report import describe_last_report
 from standfast.cluster.health_entries import EndpointsReported, HealthReported, LinksAndMountsReported
@@ -191,7 +192,7 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
     if isinstance(fact, StorePersisted):
         return state if state.protocol < STORE_SINCE else apply_store_persisted(state, fact, sender)
     state = membership.record_last_report(state, member, describe_last_report(fact))
-    return _apply_work_report(state, fact, state.member(sender) or member)
+    return clear_rejoined_victim(_apply_work_report(state, fact, state.member(sender) or member), sender)
 
 
 def _apply_work_report(state: ClusterState, fact: entries.WorkFact, member: Member) -> ClusterState:

@@ -56,7 +56,7 @@ from standfast.services.instance_index import (
 )
 from standfast.services.scheduler.placement import get_placement_order
 from standfast.services.state.handover import Handovers
-from standfast.services.state.proposal import FailureReport, PartiallyStopped, ServiceFact
+from standfast.services.state.proposal import CleanupFailed, FailureReport, PartiallyStopped, ServiceFact
 from standfast.services.state.record import ServiceRecord, ServiceState, get_migration_target
 from standfast.services.work.reconcile import (
     Phase,
@@ -433,8 +433,8 @@ def _reconcile_services(
                     record, work, must_stop=handovers.must_release_first(record)
                 )
         wanted = wanted or reconcile_service(record, work, me, may_start=may_start, must_stop="")
-        if wanted is None and work.is_retry_due and allowed.may_act:
-            wanted = retry_failed_stop(record, work, state, me)
+        if work.is_retry_due and allowed.may_act and (wanted is None or isinstance(wanted, CleanupFailed)):
+            wanted = retry_failed_stop(record, work, state, me) or wanted
         wanted = report_stopped_failure(wanted, work, state)
         step: ServiceTask | ServiceFact | BarrierFact | None = gate.filter_step(record, work, wanted)
         if record is not None and (is_copy(record.name) or is_primary(record.name)):

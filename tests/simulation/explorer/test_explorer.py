@@ -59,6 +59,7 @@ REGRESSIONS = [
     ("two", "clone", "node-maintenance-on 1; maintenance-on; move-by-hand web 2"),
     ("three", "follower", "disk-fails 1; node-stop 2; node-stop 1"),
     ("two", "quorum-no-device", "isolate 1; resource-move; resource-move; resource-move 2"),
+    ("two", "quorum-no-device", "isolate 1; stops-fail 2; reconnect"),
 ]
 LONG = [pytest.mark.long, pytest.mark.timeout(3600)]
 

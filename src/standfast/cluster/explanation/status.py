@@ -37,6 +37,7 @@ from standfast.cluster.fencing.offline_nodes import (
     find_pending_victim,
     is_exempt_from_fencing,
     list_pending_victims,
+    list_unstopped_services,
 )
 from standfast.cluster.maintenance.local_mode import get_maintenance
 from standfast.cluster.participant import Participant
@@ -261,7 +262,11 @@ def _build_node_statuses(
     lines: list[NodeStatus] = []
     for nodeid, name in sorted(named, key=lambda pair: (pair[0] not in configured, pair[0])):
         member = None if state is None else state.member(nodeid)
-        victim = None if state is None else find_pending_victim(state, nodeid)
+        victim = (
+            None
+            if state is None or list_unstopped_services(state, nodeid)
+            else find_pending_victim(state, nodeid)
+        )
         drained = state is not None and any(d.nodeid == nodeid for d in state.drained)
         is_active = member is not None and member.status is MemberStatus.ONLINE
         note, note_summary = _describe_node(node, nodeid, time_s, drained=drained)

@@ -11,6 +11,7 @@ from standfast.alerting.service_problems import build_unstable_service_problem
 from standfast.cluster.explanation.fencing_limit_status import list_fencing_limit_problems
 from standfast.cluster.explanation.service_cause import convert_reason_to_cause
 from standfast.cluster.explanation.service_reason import describe_handover_wait
+from standfast.cluster.explanation.victim_text import describe_unstopped_services
 from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
 from standfast.cluster.fencing.offline_nodes import find_pending_victim
 from standfast.cluster.health_entries import Remark
@@ -286,6 +287,8 @@ def _describe_repeated_failure(fail_count: FailCount, state: ClusterState, time_
 def _list_store_and_peer_warnings(state: ClusterState, me: NodeId) -> Iterator[Problem]:
     """Yield store errors and warnings about services, except those of local agents, which are in `ServiceStatus`."""
     for member in state.members:
+        if unstopped := describe_unstopped_services(state, member.nodeid):
+            yield build_warning(state.name_of(member.nodeid), unstopped, topic="failed-stop")
         if member.store_error:
             warning = WarningFields(f"operators' decisions cannot be stored: {member.store_error}")
             yield build_warning(state.name_of(member.nodeid), warning, topic="store")

@@ -2,14 +2,14 @@
 
 from standfast.cluster.fencing.fence_deferral import find_reported_deferral, has_fencing_failed
 from standfast.cluster.fencing.fence_delays import compute_startup_grace_s
-from standfast.cluster.fencing.offline_nodes import is_exempt_from_fencing
+from standfast.cluster.fencing.offline_nodes import is_exempt_from_fencing, list_unstopped_services
 from standfast.cluster.membership import list_services_awaiting_fencing
 from standfast.cluster.state import ClusterState
 from standfast.fencing.domain import Victim
 from standfast.fencing.requested_fencing import find_running_fence_request
 from standfast.ids import NodeId
 from standfast.wire.control.maintenance import NOT_FENCED, describe_omitted_node
-from standfast.wire.health import FencingPhase, FencingProgress, Remedy, RemedyOperation
+from standfast.wire.health import FencingPhase, FencingProgress, Remedy, RemedyOperation, WarningFields
 from standfast.wire.reasons import EXPULSIONS, LAST_SEEN_STOPPING
 from standfast.wire.remedy_names import rename_commands
 
@@ -19,6 +19,8 @@ SERVICES_MAX = 4  # more waiting services are counted instead of named
 def describe_victim(victim: Victim, state: ClusterState, time_s: int, *, is_decided: bool) -> str:
     """Describe a victim's status. `time_s` is Unix time, and `is_decided` is True if the cluster can make decisions."""
     name = state.name_of(victim.nodeid)
+    if warning := describe_unstopped_services(state, victim.nodeid):
+        return f"{name}: {warning.text}"
     waits = _describe_waiting_services(state, victim.nodeid)
     why = f"{victim.reason}{waits}"
     if is_exempt_from_fencing(state, victim.nodeid) and not (waits and state.maintenance):
@@ -98,6 +100,19 @@ def build_fencing_progress(victim: Victim, state: ClusterState, *, is_decided: b
         phase = FencingPhase.MANUAL
     is_expelled = victim.reason.code in EXPULSIONS and state.member(victim.nodeid) is None
     return FencingProgress(phase=phase.value, cause=cause, is_expelled=is_expelled)
+
+
+def describe_unstopped_services(state: ClusterState, nodeid: NodeId) -> WarningFields | None:
+    """Return the warning for a node without a fence method that has rejoined with failed stops, or None."""
+    if not (names := list_unstopped_services(state, nodeid)):
+        return None
+    listed = f"{len(names)} services" if len(names) > SERVICES_MAX else ", ".join(names)
+    runs_elsewhere = any(record.owner and record.name in names for record in state.services)
+    return WarningFields(
+        f"it has rejoined, but could not stop {listed}"
+        + (", which may now be running on two nodes" if runs_elsewhere else ""),
+        "reboot it, or fix the cause and run there: standfast node restart-daemon",
+    )
 
 
 def describe_release_condition(victim: Victim) -> str:

@@ -3,11 +3,15 @@
 A lost node stays a victim even if nothing requires its fencing, because a later service or lock may.
 """
 
-from standfast.cluster.fencing.fence_waivers import is_node_fencing_required
-from standfast.cluster.membership import list_services_awaiting_fencing
-from standfast.cluster.state import ClusterState
+from msgspec.structs import replace
+
+from standfast.cluster.fencing.fence_waivers import has_quorum_services, is_node_fencing_required
+from standfast.cluster.membership import list_services_awaiting_fencing, reevaluate_placement
+from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.fencing.domain import Victim
-from standfast.ids import NodeId
+from standfast.fencing.results import move_victim_to_history
+from standfast.ids import NodeId, ServiceName
+from standfast.wire.protocol_versions import REQUIRES_QUORUM_SINCE
 
 
 def is_exempt_from_fencing(state: ClusterState, nodeid: NodeId) -> bool:
@@ -31,3 +35,30 @@ def find_pending_victim(state: ClusterState, nodeid: NodeId) -> Victim | None:
 def list_pending_victims(state: ClusterState) -> list[Victim]:
     """Return the victims that are not merely offline; see `find_pending_victim`."""
     return [victim for victim in state.fence.victims if find_pending_victim(state, victim.nodeid)]
+
+
+def list_unstopped_services(state: ClusterState, nodeid: NodeId) -> list[ServiceName]:
+    """Return the services whose failed stops keep a rejoined node without a fence method a victim."""
+    if not _is_rejoined_without_method(state, nodeid):
+        return []
+    return [r.name for r in state.services if nodeid in r.may_run_on and r.owner != nodeid]
+
+
+def clear_rejoined_victim(state: ClusterState, nodeid: NodeId) -> ClusterState:
+    """Let a rejoined node without a fence method run services again once its failed stops have succeeded."""
+    if not _is_rejoined_without_method(state, nodeid) or list_unstopped_services(state, nodeid):
+        return state
+    domain = move_victim_to_history(
+        state.fence, nodeid, how="member", now_ms=state.now_ms, now_s=state.wall_s
+    )
+    return reevaluate_placement(replace(state, fence=domain))
+
+
+def _is_rejoined_without_method(state: ClusterState, nodeid: NodeId) -> bool:
+    """Return True for an online victim that nothing can fence, in a cluster that uses requires="quorum"."""
+    if state.fence.victim(nodeid) is None or state.protocol < REQUIRES_QUORUM_SINCE:
+        return False
+    node, member = state.node(nodeid), state.member(nodeid)
+    if node is None or node.methods or member is None or member.status is not MemberStatus.ONLINE:
+        return False
+    return has_quorum_services(state.config) or not is_node_fencing_required(state, nodeid)

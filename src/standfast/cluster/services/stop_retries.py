@@ -8,6 +8,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
+from standfast.cluster.fencing.offline_nodes import list_unstopped_services
 from standfast.cluster.maintenance.node_marks import list_active_marks
 from standfast.cluster.node_work import NodeWork, put_service_work
 from standfast.cluster.state import ClusterState
@@ -42,7 +43,10 @@ def retry_failed_stop(
     record: ServiceRecord | None, work: ServiceWork, state: ClusterState, me: NodeId
 ) -> StopService | None:
     """Return the stop for a due retry, unless an operator has blocked, disabled, frozen or locked the service."""
-    if record is None or record.state is not ServiceState.FAILED or record.failed_stop is None:
+    if record is None or record.state is ServiceState.DISABLED:
+        return None
+    has_failed = record.state is ServiceState.FAILED and record.failed_stop is not None
+    if not has_failed and record.name not in list_unstopped_services(state, me):
         return None
     if work.phase is not Phase.BROKEN or record.intent is not None or record.frozen or state.locked:
         return None

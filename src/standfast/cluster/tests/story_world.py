@@ -153,17 +153,17 @@ class StoryWorld:
         until_ms = self.now_ms + ms
         for _ in range(READS_MAX):
             wakes = [(m.wakes_at_ms(self.now_ms), n) for n, m in sorted(self.machines.items())]
-            at_ms, nodeid = min(
-                ((w, n) for w, n in wakes if w is not None), default=(until_ms + 1, NodeId(0))
-            )
+            at_ms = min((w for w, _ in wakes if w is not None), default=until_ms + 1)
             if at_ms > until_ms:
                 self.now_ms = until_ms
                 return
             self.now_ms = at_ms
-            self.feed(self.machines[nodeid], TimePassed())
-            self.network.form_views()
-            if not self.slowly:
-                self.settle()
+            for nodeid, daemon in [(n, self.machines[n].daemon) for w, n in wakes if w == at_ms]:
+                if self.machines[nodeid].daemon is daemon:  # otherwise an event has already run its timers
+                    self.feed(self.machines[nodeid], TimePassed())
+                    self.network.form_views()
+                    if not self.slowly:
+                        self.settle()
         raise AssertionError("somebody wakes for ever")
 
     def corrupt(self, machine: Machine) -> None:

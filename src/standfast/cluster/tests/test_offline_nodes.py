@@ -6,7 +6,7 @@ from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.forecast.failure_forecast import forecast_failures, forecast_node_failure
 from standfast.cluster.store.store_replication import is_store_durable
 from standfast.cluster.tests.test_endpoints import report, write_service
-from standfast.cluster.tests.test_requires_quorum import DB, FENCED_VIP, VIP, UnfencedCluster
+from standfast.cluster.tests.test_requires_quorum import DB, FENCED_VIP, VIP, UnfencedCluster, make_service
 from standfast.wire.control.forecast import FailureKind
 from standfast.wire.health import ProblemKind
 
@@ -99,3 +99,24 @@ def test_endpoint_is_recovered():
     cluster = UnfencedCluster(write_service('requires="quorum"'), size=3)
     cluster.tell("dies 3")
     assert report(cluster, "--") == "restarts"
+
+
+@pytest.mark.parametrize("others", ["", DB], ids=["alone", "mixed"])
+@pytest.mark.parametrize(
+    "remedy", [("time 30000",), ("daemon 2 dies", "daemon 2 starts", "time 30000"), ("dies 2", "boots 2")]
+)
+def test_failed_stop_after_a_merge_is_reported_until_it_succeeds(others, remedy):
+    vip = make_service("vip", 1, on=1)
+    cluster = UnfencedCluster(vip, others)
+    cluster.tell("cut 1 2", "stop_fails service:vip 2")
+    cluster.update(vip, others)  # the newer configuration wins the merge
+    cluster.tell("heal")
+    assert cluster.list_hosts("vip") == [1, 2]
+    (problem,) = (p for p in read_status(cluster).problems if p.kind != ProblemKind.FENCE_DEVICE_MISSING)
+    assert "could not stop service:vip, which may now be running on two nodes" in problem.text
+    assert "cannot require fencing yet" in cluster.update(FENCED_VIP, others)
+    cluster.tell("works service:vip", *remedy)
+    assert cluster.list_hosts("vip") == [1]
+    assert set(list_problems(cluster)) <= {ProblemKind.FENCE_DEVICE_MISSING}
+    cluster.tell("dies 1")
+    assert cluster.list_hosts("vip") == [2]
