@@ -6,6 +6,7 @@ import shlex
 import socket
 import sys
 from collections import defaultdict
+from collections.abc import Iterator
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
@@ -106,14 +107,33 @@ def require_route(check: Inspection, host: str) -> None:
 
 
 def check_ports(check: Inspection) -> None:
-    """Check that no program outside the cluster listens where the service would.
+    """Check that no program outside the cluster listens where the service would."""
+    for cause, remedy in _iter_port_conflicts(check, check.listeners):
+        if remedy:
+            check.report_fault(cause, remedy)
+        else:
+            check.report_unknown(cause)
+
+
+def check_new_ports(check: Inspection, listeners: set[Listener]) -> None:
+    """Check the ports that a running server has yet to open. Apache exits if a reload finds one in use."""
+    if open_ports := {one.port for one in _find_open_listeners(check)}:
+        for cause, remedy in _iter_port_conflicts(
+            check, {one for one in listeners if one.port not in open_ports}
+        ):
+            if remedy:
+                check.report_rejected_config(cause, remedy)
+
+
+def _iter_port_conflicts(check: Inspection, listeners: set[Listener]) -> Iterator[tuple[str, str]]:
+    """Yield a cause and a remedy for each port that is in use. The remedy is "" if the cluster may hold the port.
 
     Nodes below a prefix share the machine's ports, so the listener may be the service itself on another node.
     """
-    if check.batch.request.prefix or not check.listeners:
+    if check.batch.request.prefix or not listeners:
         return
     sockets = check.batch.look_up(_list_listening_sockets)
-    for wanted in sorted(check.listeners):
+    for wanted in sorted(listeners):
         inodes = [
             inode for inode, one in sockets.items() if one.port == wanted.port and _may_overlap(one, wanted)
         ]
@@ -123,26 +143,29 @@ def check_ports(check: Inspection) -> None:
         name = process_table.read_process_name(pid) if pid else "another program"
         cause = f"port {wanted.port} is in use by {name}"
         if pid is None or name in _PORT_FORWARDERS or _may_belong_to_cluster(check, pid):
-            check.report_unknown(cause)
+            yield cause, ""
         else:
-            check.report_fault(cause, f"stop that program; see: ss -ltnp sport = :{wanted.port}")
+            yield cause, f"stop that program; see: ss -ltnp sport = :{wanted.port}"
 
 
 def list_service_listeners(check: Inspection) -> tuple[Listener, ...]:
     """Return where a running service listens, except at this node's own addresses and on ephemeral ports."""
-    if not (pids := _list_service_pids(check.batch, check.service)):
+    if not (found := _find_open_listeners(check)):
         return ()
-    sockets, ephemeral = (
-        check.batch.look_up(_list_listening_sockets),
-        check.batch.look_up(_read_ephemeral_ports),
-    )
-    found = {sockets[inode] for pid in pids for inode in _list_socket_inodes(pid) if inode in sockets}
+    ephemeral = check.batch.look_up(_read_ephemeral_ports)
     portable = (
         one
         for one in found
         if one.address in check.addresses or _is_wildcard(one) or ip_address(one.address).is_loopback
     )
     return tuple(sorted(one for one in portable if one.port not in ephemeral))[:LISTENERS_MAX]
+
+
+def _find_open_listeners(check: Inspection) -> set[Listener]:
+    if not (pids := _list_service_pids(check.batch, check.service)):
+        return set()
+    sockets = check.batch.look_up(_list_listening_sockets)
+    return {sockets[inode] for pid in pids for inode in _list_socket_inodes(pid) if inode in sockets}
 
 
 def _is_wildcard(listener: Listener) -> bool:

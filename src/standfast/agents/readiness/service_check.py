@@ -1,6 +1,7 @@
 """Checks the resources of one service in their start order."""
 
 from collections.abc import Callable, Mapping
+from functools import partial
 
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.readiness import databases, guests, network, pointer, programs, servers, storage, units
@@ -70,10 +71,12 @@ def check_service(batch: Batch, service: ServiceToCheck) -> ServiceResult:
     """Return whether a service would start on this node."""
     check = Inspection(batch, service)
     for resource in service.resources:
-        check.resource = resource
+        check.resource, known = resource, set(check.listeners)
         _run_check(programs.check_external_agent if resource.agent else _check_builtin_resource, check)
         if resource.type.startswith("ocf."):
             _run_check(databases.check_ocf_database, check)
+        if check.is_running_here and (added := check.listeners - known):
+            _run_check(partial(network.check_new_ports, listeners=added), check)
         check.earlier.append(resource)
     check.resource = ResourceToCheck(type="", name="")
     if not service.is_active_here:

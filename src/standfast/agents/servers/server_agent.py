@@ -36,7 +36,7 @@ from standfast.agents.programs import run_program, summarize_failure
 from standfast.agents.servers import server_process
 from standfast.agents.servers.default_sockets_and_pid_files import release_default_paths
 from standfast.agents.servers.listening import ProtocolProbe, is_responding, list_endpoints
-from standfast.agents.servers.nginx_workers import require_new_nginx_workers
+from standfast.agents.servers.reloaded_workers import require_new_workers
 from standfast.agents.servers.resource_processes import resume_processes
 from standfast.agents.servers.unit_reload_forwarding import (
     disable_reload_forwarding,
@@ -189,7 +189,7 @@ def _reload(
         return server_process.find_main_pid(env) is None
 
     server_process.check_main_process_running(env, application.type)
-    with require_new_nginx_workers(server_process.find_main_pid(env) or 0):
+    with require_new_workers(server_process.find_main_pid(env) or 0):
         if application.check_config is None:
             application.command(env, out)
         else:

@@ -44,7 +44,7 @@ from standfast.agents.programs import (
 )
 from standfast.agents.servers import server_process
 from standfast.agents.servers.control_group import list_unit_pids
-from standfast.agents.servers.nginx_workers import require_new_nginx_workers
+from standfast.agents.servers.reloaded_workers import require_new_workers
 from standfast.agents.servers.resource_processes import check_not_suspended, is_suspended
 from standfast.linux.process_table import ProcessToStop, read_process_name
 from standfast.linux.waiting import pause, poll, repeat_until
@@ -522,7 +522,7 @@ def _reload(env: Mapping[str, str], _out: TextIO) -> None:
     if not names:
         raise OperationError(Exit.UNIMPLEMENTED, f"{unit} has no ExecReload=; use: standfast service restart")
     for name in names:
-        with require_new_nginx_workers(int(units[name].get("MainPID") or 0)):
+        with require_new_workers(int(units[name].get("MainPID") or 0)):
             if run_systemctl("reload", "--", name, limit_s=time_left_s(env)).returncode != 0:
                 raise OperationError(Exit.GENERIC, f"{name} failed to reload; see: journalctl -u {name}")
     for _ in poll(RELOAD_S, _PAUSE_S):

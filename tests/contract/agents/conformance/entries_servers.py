@@ -243,6 +243,13 @@ HAPROXY = Entry(
     setup=file(">/etc/haproxy/haproxy.cfg", "\nfrontend web\n bind :81\n http-request return status 200\n"),
     serves=f"{GET} $ADDRESS:81",
     samples=list_samples("/etc/haproxy/haproxy.cfg", "mistyped line"),
+    reload=append_to(
+        "/etc/haproxy/haproxy.cfg",
+        " bind :82",
+        "mistyped line",
+        f"{GET} $ADDRESS:82",
+        make_inapplicable=file(">/etc/haproxy/haproxy.cfg", " bind /missing/socket\n"),
+    ),
 )
 
 ENTRIES = (

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 
 from msgspec import Struct
+from msgspec.structs import replace
 from tests.contract.agents.fork_server import ForkServer
 from tests.corosync.booted import BootedMachine, some_machines
 from tests.support.readiness_checks import build_request, build_service, run_checker, summarize
@@ -109,11 +110,13 @@ class Node:
         assert status == 0, f"{action} of {entry.type} returned {status}: {output}"
         return output
 
-    def check_readiness(self, entry: Entry) -> str:
+    def check_readiness(self, entry: Entry, *, is_running: bool = False) -> str:
         """Return the verdict of the readiness check, and its first cause."""
         words = (entry.type, *(f"{name}={value}" for name, value in entry.parameters.items()))
         service = build_service(f"ip address={ADDRESS} --resource {shlex.join(words)}")
-        return summarize(run_checker(build_request(service), self.machine.within)[service.name])
+        request = build_request(replace(service, is_active_here=is_running))
+        request = replace(request, running_here=frozenset([service.name] if is_running else ()))
+        return summarize(run_checker(request, self.machine.within)[service.name])
 
     def list_processes_and_mounts(self) -> set[str]:
         """Return the node's mount points and live processes, except for those of systemd itself."""

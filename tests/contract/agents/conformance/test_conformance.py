@@ -147,6 +147,16 @@ def test_readiness_check_predicts_the_start(node: Node, entry: Entry) -> None:
         check_sample(node, entry, sample)
 
 
+@for_entries(lambda entry: entry.type == "apache" and not entry.variant, lambda _: True)
+def test_running_server_is_not_ready_while_its_new_port_is_in_use(node: Node, entry: Entry) -> None:
+    node.require(entry, "start")
+    node.run_script("echo Listen 8001 >>/etc/apache2/ports.conf")
+    assert node.check_readiness(entry, is_running=True) == "ready"
+    node.run_script("systemd-run /usr/bin/python3 -m http.server 8001")
+    eventually(lambda: node.succeeds("ss -ltn | grep :8001"), what="it listens")
+    assert node.check_readiness(entry, is_running=True) == "not-ready: port 8001 is in use by python3"
+
+
 @pytest.mark.parametrize(
     "entry", [Entry(type="systemd", parameters={"unit": "frail"}, serves="true")], ids=["systemd"]
 )
