@@ -444,6 +444,22 @@ def test_facts_cover_included_files_and_the_ids_of_users_on_shared_storage(node)
     assert [(fact.name, fact.value) for fact in before if fact.kind is FactKind.USER] == [("www-data", "33")]
 
 
+@pytest.mark.parametrize(
+    ("flag", "verdict"),
+    [("", "ready"), ("<t:transient/>", 'not-ready: the guest "one" runs without a definition')],
+)
+def test_running_guest_needs_a_definition_for_its_next_start(node, flag, verdict):
+    node.write(
+        "/t/host.xml",
+        '<node><domain type="test" xmlns:t="http://libvirt.org/schemas/domain/test/1.0"><name>one</name>'
+        f"<memory>8192</memory><os><type>hvm</type></os>{flag}</domain></node>",
+        0o644,
+    )
+    service = replace(build_service("vm hypervisor_uri=test:///t/host.xml"), is_active_here=True)
+    request = replace(build_request(service), running_here=frozenset({"web"}))
+    assert summarize(run_checker(request, node.within)["web"]) == verdict
+
+
 def test_port_is_a_fault_only_if_a_foreign_program_has_it_on_the_same_address(node):
     node.must(
         "systemd-run", "--unit=other", "/usr/bin/python3", "-m", "http.server", "-b", "127.0.0.1", "8001"

@@ -132,6 +132,12 @@ def check_virtual_machine(check: Inspection) -> None:
         return
     if file := find_definition_file(env):
         definition = Path(file).read_text(errors="replace")
+    elif running is not None and _is_transient(check):
+        remedy = (
+            f"copy its file to {check.get('path')}" if check.get("path") else "define it with: virsh define"
+        )
+        check.report_fault(f'the guest "{name}" runs without a definition', remedy, check.find_provider())
+        return
     else:
         done = run_query(build_virsh_command(env, "--readonly", "dumpxml", "--inactive", name))
         if "failed to get domain" in done.stderr:
@@ -143,6 +149,14 @@ def check_virtual_machine(check: Inspection) -> None:
     _check_definition(
         check, definition, None if networks.returncode else networks.stdout.splitlines(), running
     )
+
+
+def _is_transient(check: Inspection) -> bool:
+    """Return whether libvirt forgets the guest when it stops. Until then, `dumpxml --inactive` still shows it."""
+    words = build_virsh_command(
+        check.build_agent_environment(), "--readonly", "list", "--transient", "--name"
+    )
+    return check.resource.name in map(str.strip, check.batch.look_up(run_query, words).stdout.splitlines())
 
 
 def _fetch_running_definition(check: Inspection) -> ElementTree.Element | None:
