@@ -96,9 +96,14 @@ def refuse_stale_successors(ask: _Ask, status: Status, moves: Sequence[Move]) ->
         for risk in iter_switchover_risks(ask, status, [move]):
             name = shlex.quote(shorten_service_name(get_configured_name(move.service)))
             target = "" if move.target == move.source else f" {move.target}"
+            # MariaDB's secondaries have no promotion score, so a move to one is refused.
+            has_score = any(
+                one.node == move.target and one.name.startswith("master-") for one in status.attributes
+            )
+            command = f"service move {name}{target}" if has_score else f"node standby {move.source}"
             raise StandfastError(
                 f"{risk}; nothing was changed; fix the replication, or accept the loss by first running: "
-                f"standfast service move {name}{target} --force",
+                f"standfast {command} --force",
                 code="request-failed",
             )
 

@@ -65,3 +65,10 @@ def test_indirect_switchover_to_a_stale_copy_is_refused(status, operation):
     with pytest.raises(StandfastError, match="service move db node2 --force"):
         operation.plan(build_context(status, (switchover,)))
     assert operation.plan(build_context(status, ())).moves == ()
+
+
+def test_remedy_is_a_standby_if_the_successor_has_no_score():
+    status = build_status(start_cluster((1,), agent="mariadb"))
+    switchover = Move(service="primary:db", source="node1", target="node2")
+    with pytest.raises(StandfastError, match="node standby node1 --force"):
+        ClearBans(service="service:db").plan(build_context(status, (switchover,)))
