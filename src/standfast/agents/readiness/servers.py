@@ -107,10 +107,20 @@ def _check_apache_settings(check: Inspection, config: ConfigFiles, root: str, du
             for certificate, key in zip_longest(certificates, paired, fillvalue=""):
                 if f"  {certificate}\n" in dump:
                     require_certificate(check, certificate, key)
-        for place in find_values(text.lower().partition("<if")[0], "Listen"):
+        for place in find_values(_strip_conditional_sections(text), "Listen"):
             address, _, port = place.rpartition(":")
             for host in choose_listen_hosts(address.strip("[]*"), check.addresses):
                 check.require_port(port, host)
+
+
+def _strip_conditional_sections(text: str) -> str:
+    """Return an Apache file in lower case, without sections such as <IfModule> and <Macro>."""
+    depth, lines = 0, []
+    for line in map(str.strip, text.lower().splitlines()):
+        depth += line.startswith(("<if", "<macro")) - line.startswith(("</if", "</macro"))
+        if not depth:
+            lines.append(line)
+    return "\n".join(lines)
 
 
 def _record_presence(check: Inspection, directory: str) -> None:
