@@ -7,6 +7,7 @@ from standfast.cluster.impairment import find_impairment_cause
 from standfast.cluster.services.probation_end import is_recovery_unconfirmed
 from standfast.cluster.state import ClusterState, is_vacating
 from standfast.conf.instances import is_copy, is_primary, make_primary_name
+from standfast.services.clones.copy_set import CopySet
 from standfast.services.clones.primaries import find_promotion_obstacle
 from standfast.services.scheduler.coordinator_decisions import decide_next_step, find_start_shortage
 from standfast.services.scheduler.operator_advice import explain_blocked_start
@@ -39,6 +40,15 @@ def is_planned(record: ServiceRecord, state: ClusterState, context: SchedulerCon
         dependency = None if service is None else find_unmet_dependency(service, context.placement)
         name = record.name if dependency is None else dependency.service
         record = state.service(name) or state.service(make_primary_name(name)) or record
+    if (
+        is_primary(record.name)
+        and record.state is ServiceState.STOPPED
+        and not (record.intent or record.removed)
+    ):
+        copies = CopySet(record.name, context)
+        if any(map(copies.is_promoted, copies.started)):  # one of several roles waits for its copy's restart
+            copy = copies.get_copy(record.last_owner)
+            return copy is not None and (copy.may_change or is_planned(copy, state, context))
     intent = record.intent
     if intent is None:
         return record.interrupted or (record.removed and record.state is ServiceState.STOPPED)

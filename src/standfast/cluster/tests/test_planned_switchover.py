@@ -237,3 +237,13 @@ def test_relocating_primary_restarts_if_its_successor_cannot_run_agents():
     cluster.tell("settle")
     role = cluster.state.service("primary:db")
     assert (role.state, role.owner) == ("started", 1)
+
+
+def test_role_without_a_score_is_no_problem_while_its_copy_changes():
+    cluster = start_cluster(**GALERA)
+    cluster.tell("agents by hand")
+    cluster.write(1, "master-db", None)
+    begin_rolling(cluster, "change", **GALERA)
+    node, demotion = cluster.world.agents.tasks[0]
+    cluster.tell(f"ended {node} {demotion.service} ok")
+    assert [one.text for one in build_status(cluster).problems if "no primary" in one.state] == []
