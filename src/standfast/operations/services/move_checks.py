@@ -28,7 +28,7 @@ def find_failing_starts(
 ) -> dict[ServiceName, str]:
     """Describe each running service that `moves` would stop and then fail to start. Raises StandfastError.
 
-    Placement prefers ready nodes. If a target is not ready, all nodes therefore check, and `predict` is asked again.
+    Placement prefers ready nodes. If a target is not ready, the others therefore check, and `predict` is asked again.
     """
     running = {row.name for row in status.services or () if row.state == "started"}
     checked = {row.service for row in status.readiness}
@@ -39,7 +39,9 @@ def find_failing_starts(
         one.node == node for name, node in targets.items() for one in found.get(get_configured_name(name), ())
     ):
         return {}
-    found = find_start_obstacles(ask, targets, [node.name for node in status.nodes if node.manager])
+    others = [node.name for node in status.nodes if node.manager and node.name not in targets.values()]
+    for name, findings in find_start_obstacles(ask, targets, others).items():
+        found.setdefault(name, []).extend(findings)
     return {
         get_configured_name(name): replace_unprintable(
             f"{shorten_service_name(get_configured_name(name))} cannot start on {node}: "

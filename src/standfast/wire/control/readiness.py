@@ -5,9 +5,8 @@ from msgspec import Struct
 from standfast.ids import ServiceName
 from standfast.wire.readiness import Readiness, ServiceResult, ServiceToCheck
 
-CHECK_S_MAX = 30.0  # for the checker of one node, on an operator's request
+CHECK_S_MAX = 30.0  # for the checker of one node, on an operator's request or before an operation acts
 PLAN_CHECK_S_MAX = 3.0  # likewise for a plan
-NODE_CHECK_S_MAX = 10.0  # likewise for the nodes on which an operation is about to act
 ANSWER_MARGIN_S = 1.5  # how much longer a daemon waits for a node's answer
 
 
@@ -64,7 +63,7 @@ class CheckReadiness(Struct, frozen=True, tag="check-readiness", kw_only=True):
     """Make the nodes check these services (none: all) now. The status has the results when the answer arrives.
 
     A check that `is_for_plan` has a short timeout, and does not run `validate-all`.
-    With `nodes`, only those check, and a timeout replaces their earlier results with "unknown".
+    With `nodes`, only those check, with the full timeout, whose expiry replaces their earlier results with "unknown".
     """
 
     services: tuple[ServiceName, ...] = ()
@@ -74,9 +73,7 @@ class CheckReadiness(Struct, frozen=True, tag="check-readiness", kw_only=True):
     @property
     def timeout_s(self) -> float:
         """How long a node may take."""
-        if self.nodes:
-            return NODE_CHECK_S_MAX
-        return PLAN_CHECK_S_MAX if self.is_for_plan else CHECK_S_MAX
+        return PLAN_CHECK_S_MAX if self.is_for_plan and not self.nodes else CHECK_S_MAX
 
 
 class CheckProposedServices(Struct, frozen=True, tag="check-proposed-services", kw_only=True):
