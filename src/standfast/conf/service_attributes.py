@@ -79,9 +79,8 @@ SERVICE_ATTRIBUTES = (
     ),
     ServiceAttribute(
         "requires",
-        "What a failover from a lost node waits for: fencing, or only quorum (the service may then run twice)",
+        "What a failover from a lost node waits for: fencing (the default), or only quorum (the service may then run twice)",
         AttributeSchema(AttributeType.WORD, ("fencing", "quorum")),
-        "fencing",
         parse=lambda text: text.strip(BLANKS).lower() != "quorum",
         field="requires_fencing",
         is_for_vm=False,

@@ -102,7 +102,7 @@ def _verify_target(env: Mapping[str, str], out: TextIO, progress: _Progress) -> 
         contract.warn(
             out,
             f"{_describe(env)} pointed at {holder or 'no cluster node'} and was corrected; "
-            "if standfast history shows this repeatedly, stop the other program that changes it",
+            "if standfast report --events shows this repeatedly, stop the other program that changes it",
         )
     hold_s = min(max(HOLD_S, 2 * progress.hold_s), HOLD_S_MAX) if is_contested else 0
     return replace(repaired, hold_s=hold_s, hold_until_s=time.monotonic() + hold_s)

@@ -29,15 +29,15 @@ def check_quorum_services(rm: ResourceManager) -> Iterator[Finding]:
     for service in rm.services:
         if service.requires_fencing:
             continue
-        spot, refusal = SourcePosition(service.element.line), f"{service.name} cannot have requires=quorum"
+        spot = SourcePosition(service.element.line)
         if danger := describe_overlap_danger(service, rm):
-            yield error(spot, "I470", f"{refusal}: {danger}; {_USE_FENCING}")
+            yield error(spot, "I470", f"{service.name} cannot have requires=quorum: {danger}; {_USE_FENCING}")
         for other in sorted(fenced & list_required_services(service)):
             yield error(
                 spot,
                 "I471",
-                f"{refusal}: it depends on {other}, which requires fencing; give both the same value with: "
-                "standfast service set",
+                f"{service.name} cannot have requires=quorum: it depends on {other}, which requires fencing; "
+                "give both the same value with: standfast service set",
             )
 
 
