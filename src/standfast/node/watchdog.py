@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Protocol
 
 from standfast.errors import RefusedError
+from standfast.linux.files import read_file
 from standfast.linux.waiting import retry
 
 DEFAULT_DEVICE = Path("/dev/watchdog")
@@ -212,7 +213,7 @@ def describe_softdog_defect(root: Path) -> str:
     for file in root.glob("etc/modprobe.d/*.conf"):
         with suppress(OSError):
             values += re.findall(
-                r"(?m)^\s*options\s+softdog\s.*soft[_-]noboot=(\d+)", file.read_text("latin-1")
+                r"(?m)^\s*options\s+softdog\s.*soft[_-]noboot=(\d+)", read_file(file).decode("latin-1")
             )
     return "softdog does not reset the machine with the option soft_noboot" if any(map(int, values)) else ""
 

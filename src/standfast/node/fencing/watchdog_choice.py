@@ -10,6 +10,7 @@ from pathlib import Path
 
 from standfast.conf.fencing.self_fencing import HARDWARE_DRIVER
 from standfast.errors import RefusedError
+from standfast.linux.files import read_file
 from standfast.node.watchdog import (
     DEFAULT_DEVICE,
     NONE,
@@ -90,5 +91,5 @@ def _owns_kernel(environ: Mapping[str, str], root: Path) -> bool:
 def _read_attribute(device: str, name: str, root: Path) -> str:
     entry = "watchdog0" if device == str(DEFAULT_DEVICE) else Path(device).name
     with suppress(OSError):
-        return (root / _CLASS / entry / name).read_text(errors="replace").strip()
+        return read_file(root / _CLASS / entry / name).decode(errors="replace").strip()
     return ""
