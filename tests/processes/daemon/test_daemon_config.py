@@ -193,7 +193,8 @@ def test_service_is_not_started_where_that_cannot_be_noted() -> None:
             answer = second.ask(enable)
         assert isinstance(answer, ServiceOperationResult)
         assert (answer.code, answer.owner) == (Code.SUCCESS, second.name)
-        assert "cannot save its resource tree under /run, so nothing was started" in first.log + second.log
+        refusal = "cannot save its resource tree under /run, so nothing was started"
+        eventually(lambda: refusal in first.log + second.log)
         assert "operation=start" not in first.log
 
 

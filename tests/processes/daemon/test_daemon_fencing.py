@@ -58,7 +58,7 @@ def test_victim_whose_agent_fails_is_tried_again_until_an_operator_acknowledges(
         cluster.power.answer = lambda action, name: "error the power switch is jammed"
         owner.power_off()
         eventually(lambda: "fence.failed" in [line.event for line in other.history()])
-        assert "the power switch is jammed" in other.log
+        eventually(lambda: "the power switch is jammed" in other.log)
         assert not other.runs("web")
         answer = other.ask(AcknowledgeFencing(owner.name))
         assert isinstance(answer, Acknowledged)
