@@ -3,13 +3,16 @@
 Part of `decide`. See docs/dev/decisions/requires-quorum.md.
 """
 
-from standfast.cluster.fencing.fence_waivers import Waiver, build_waiver, index_service_keys, read_waiver
+from standfast.cluster.fencing.fence_waivers import build_waiver, index_service_keys, read_waiver
 from standfast.cluster.proposal import Proposal, RejectConfig
 from standfast.cluster.state import ClusterState, ConfigRequest, HaltRequest
-from standfast.cluster.store.stored_waivers import list_withdrawn_keys
+from standfast.cluster.store.store_replication import is_store_durable
+from standfast.cluster.store.stored_waivers import ANY_SERVICE, list_waived_keys, list_withdrawn_keys
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.wire.reasons import ReasonCode
+
+_REJOIN_OR_REMOVE = "let that node rejoin, or run: standfast node remove"
 
 
 def guard_waiver_withdrawal(
@@ -32,15 +35,35 @@ def guard_waiver_withdrawal(
 
 def _describe_unfenced_holder(state: ClusterState, new: Cluster) -> str:
     """Return which node may hold something under requires="quorum" that `new` protects by fencing, or ""."""
+    promised = _list_withdrawn_promises(state, new)
     for nodeid, remedy in _index_possible_holders(state, new).items():
-        waiver = Waiver(read_waiver(state, nodeid).keys | build_waiver(state.config).keys)
-        if withdrawn := list_withdrawn_keys(waiver, new):
+        waived = read_waiver(state, nodeid).keys | build_waiver(state.config).keys | promised
+        if withdrawn := list_withdrawn_keys(waived - {ANY_SERVICE}, new):
             name = next(name for name, keys in index_service_keys(new).items() if keys & withdrawn)
             return (
                 f"{name} cannot require fencing yet, because {state.name_of(nodeid)} may run it or one of its "
                 f"resources with requires=quorum; {remedy} {state.name_of(nodeid)}"
             )
+    if ANY_SERVICE in promised and (absent := _list_absent_nodes(state, new)):
+        name, node = next(s.name for s in new.rm.services if s.requires_fencing), state.name_of(absent[0])
+        return (
+            f"{name} cannot require fencing yet, because {node} is absent and could start services alone "
+            f"without fencing; {_REJOIN_OR_REMOVE} {node}"
+        )
     return ""
+
+
+def _list_withdrawn_promises(state: ClusterState, new: Cluster) -> frozenset[str]:
+    """Return the keys that `new` begins to protect, but that a node which starts alone may find waived on its disk."""
+    if not state.ballot.table.arbiter:
+        return frozenset()
+    waivers = (read_waiver(state, node.nodeid) for node in state.config.nodes)
+    keys = frozenset(key for waiver in waivers for key in list_waived_keys(waiver) | waiver.revoked)
+    return list_withdrawn_keys(keys, new) - list_withdrawn_keys(keys, state.config)
+
+
+def _list_absent_nodes(state: ClusterState, new: Cluster) -> list[NodeId]:
+    return [node.nodeid for node in new.nodes if state.node(node.nodeid) and not state.member(node.nodeid)]
 
 
 def _index_possible_holders(state: ClusterState, new: Cluster) -> dict[NodeId, str]:
@@ -52,15 +75,14 @@ def _index_possible_holders(state: ClusterState, new: Cluster) -> dict[NodeId, s
     for victim in state.fence.victims:
         holders[victim.nodeid] = "let that node rejoin, or power it off and run: standfast fence confirm"
     if state.ballot.table.arbiter:  # even a fenced node can start alone from its old file
-        for node in new.nodes:
-            if state.node(node.nodeid) and not state.member(node.nodeid):
-                holders[node.nodeid] = "let that node rejoin, or run: standfast node remove"
+        holders |= dict.fromkeys(_list_absent_nodes(state, new), _REJOIN_OR_REMOVE)
     return holders
 
 
 def _list_unwritten_members(state: ClusterState, new: Cluster) -> list[str]:
-    """Return the members that could still start alone with a waiver that `new` withdraws."""
-    if not state.ballot.table.arbiter or not list_withdrawn_keys(build_waiver(state.config), new):
+    """Return the members that could still form a cluster with a waiver that `new` withdraws."""
+    withdrawn = list_withdrawn_keys(list_waived_keys(build_waiver(state.config)), new)
+    if not (withdrawn or _list_withdrawn_promises(state, new)) or is_store_durable(state):
         return []
     return [
         state.name_of(m.nodeid) for m in state.members if m.store_index < state.store_index or m.store_error

@@ -28,6 +28,7 @@ class Waiver(Struct, frozen=True, omit_defaults=True):
 
     keys: frozenset[str] = frozenset()  # of services with requires="quorum"; see `index_service_keys`
     is_total: bool = False  # the node holds nothing that requires fencing
+    revoked: frozenset[str] = frozenset()  # with an arbiter: what an older copy on some disk may still waive
 
 
 NO_WAIVER = Waiver()
@@ -70,7 +71,7 @@ def read_waiver(state: ClusterState, nodeid: NodeId) -> Waiver:
 def list_releasable_services(state: ClusterState, nodeid: NodeId) -> list[ServiceName]:
     """Return the instances that may be running on a node, and need not wait for its fencing once it is lost."""
     waiver = _read_effective_waiver(state, nodeid)
-    if waiver == NO_WAIVER:
+    if not (waiver.keys or waiver.is_total):
         return []
 
     def is_waived(name: ServiceName) -> bool:
@@ -100,7 +101,10 @@ def list_blocking_victims(state: ClusterState) -> tuple[Victim, ...]:
 
 
 def _read_effective_waiver(state: ClusterState, nodeid: NodeId) -> Waiver:
-    """Return a node's waiver, unless requires="quorum" is not in use: a cluster without services fences as usual."""
+    """Return a node's waiver, unless requires="quorum" is not in use: a cluster without services fences as usual.
+
+    With an arbiter, a node that was last seen without services may have created any since then.
+    """
     waiver = read_waiver(state, nodeid)
-    is_used = waiver.keys or has_quorum_services(state.config)
+    is_used = waiver.keys or (has_quorum_services(state.config) and not state.ballot.table.arbiter)
     return waiver if is_used and state.protocol >= REQUIRES_QUORUM_SINCE else NO_WAIVER

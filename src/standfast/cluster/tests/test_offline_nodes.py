@@ -63,7 +63,9 @@ def test_full_stop_completes(degraded):
     assert degraded.world.machines[1].daemon is None
 
 
-def test_new_service_that_requires_fencing_makes_the_node_a_victim_again(degraded):
+def test_new_service_that_requires_fencing_makes_one_of_three_nodes_a_victim_again():
+    degraded = UnfencedCluster(VIP, size=3)
+    degraded.tell("dies 2")
     degraded.update(VIP, DB)
     degraded.tell("maintenance on by=1", "stop by=1")
     assert read_status(degraded).nodes[1].victim

@@ -222,6 +222,45 @@ def test_fencing_can_be_required_only_when_no_absent_node_can_hold_it(protected,
     assert "SUCCESS" in cluster.update(protected)
 
 
+@pytest.mark.parametrize("before", [VIP, ""], ids=["nothing requires fencing", "no services"])
+@pytest.mark.parametrize("absence", [("leave 2", "dies 2"), ("dies 2", "override 2 by=1")])
+def test_node_that_starts_alone_cannot_duplicate_a_service_created_in_its_absence(before, absence):
+    cluster = UnfencedCluster(before)
+    cluster.tell(*absence)
+    assert ("SUCCESS" in cluster.update(before, DB)) == (not before)
+    cluster.tell("cut 1 2", "boots 2")
+    cluster.update(before, make_service("db", 2), by=2)
+    assert cluster.list_hosts("db") == ([2] if before else [1])
+
+
+def test_first_service_that_requires_fencing_needs_both_nodes():
+    cluster = UnfencedCluster(VIP)
+    cluster.tell("leave 2")
+    assert "service:db cannot require fencing yet" in cluster.update(VIP, DB)
+    cluster.update()
+    cluster.tell("daemon 1 dies", "daemon 1 starts")
+    assert "service:db cannot require fencing yet" in cluster.update(DB)
+    cluster.tell("daemon 2 starts")
+    assert "SUCCESS" in cluster.update(DB)
+
+
+def test_absent_node_that_knows_of_fencing_prevents_no_new_service():
+    cluster = UnfencedCluster(VIP, DB)
+    cluster.tell("leave 2")
+    cluster.update(VIP)
+    cluster.update(VIP, DB)
+    assert cluster.list_hosts("db") == [1]
+
+
+@pytest.mark.parametrize("is_stored", [True, False])
+def test_removed_service_stays_waived_until_both_nodes_have_stored_that(is_stored):
+    cluster = UnfencedCluster(VIP, DB)
+    cluster.world.machines[2].store_error = "" if is_stored else "disk full"
+    cluster.update(DB)
+    cluster.tell("dies 2", "override 2 by=1")
+    assert ("SUCCESS" in cluster.update(FENCED_VIP, DB)) == is_stored
+
+
 def test_node_that_missed_the_new_file_releases_nothing():
     cluster = UnfencedCluster(VIP)
     cluster.tell("disk 1 by hand")
