@@ -117,6 +117,9 @@ def reconcile(
     if allowed.keeps_services:
         return ReconcileResult(tasks=_cancel_fence_attempts(own_work), restart=allowed.evicted)
     if allowed.must_stop:
+        if spared := frozenset(allowed.spared):
+            others = (w for w in own_work.services if w.name not in spared or w.phase is not Phase.RUNNING)
+            own_work = replace(own_work, services=tuple(others))
         return _order_local_stops(_stop_everything(state, me, own_work, allowed), state, own_work, allowed)
     if state is None or not allowed.begun:
         return _NOTHING
@@ -146,15 +149,12 @@ def reconcile(
 def _stop_everything(
     state: ClusterState | None, me: Identity, own_work: NodeWork, allowed: Permission
 ) -> ReconcileResult:
-    """Return the tasks that stop all local services that are not spared, and whether the daemon may then restart or leave.
+    """Return the tasks that stop the services in `own_work`, and whether the daemon may then restart or leave.
 
     Nothing starts, and `state` may be missing or outdated. A restart and a leave both wait for the inventory and
     for every stop. An evicted daemon restarts even after a failed stop. A leave requires that nothing may run here
     and that no lock is in use: nobody fences a node that has left, so a service that remained could run twice.
     """
-    if spared := frozenset(allowed.spared):
-        others = (w for w in own_work.services if w.name not in spared or w.phase is not Phase.RUNNING)
-        own_work = replace(own_work, services=tuple(others))
     tasks: list[Task] = []
     for work in own_work.services:
         task = reconcile_service(None, work, me.nodeid, may_start=False, must_stop=allowed.must_stop)

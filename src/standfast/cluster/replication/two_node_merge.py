@@ -3,16 +3,25 @@
 See docs/dev/decisions/requires-quorum.md.
 """
 
+from collections.abc import Collection, Iterable
+
+from msgspec.structs import replace
+
 from standfast.cluster.entry import SplitSummary
 from standfast.cluster.fencing.fence_waivers import has_quorum_services, requires_fencing
 from standfast.cluster.state import ClusterState
 from standfast.conf.checks.quorum_services import list_required_services
 from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
 from standfast.conf.instances import is_copy
+from standfast.conf.policy_model import Constraint, Relation
 from standfast.ids import NodeId, ServiceName
-from standfast.services.dependencies import build_dependency_graph
+from standfast.services.dependencies import build_dependency_graph, iter_dependencies
 from standfast.services.instance_index import index_instances
-from standfast.services.state.record import ServiceState
+from standfast.services.state import transitions
+from standfast.services.state.record import ServiceState, add_possible_host
+from standfast.services.state.sorted_records import upsert_record
+from standfast.wire.protocol_versions import REQUIRES_QUORUM_SINCE
+from standfast.wire.reasons import ReasonCode
 
 
 def summarize_split(state: ClusterState, me: NodeId) -> SplitSummary | None:
@@ -38,18 +47,68 @@ def summarize_split(state: ClusterState, me: NodeId) -> SplitSummary | None:
 def list_spared_instances(state: ClusterState, me: NodeId, winner: SplitSummary) -> tuple[ServiceName, ...]:
     """Return the instances that the loser of a merge leaves running for its next daemon.
 
-    The winner cannot have started them, and they depend on nothing that stops.
+    The winner cannot have started them, or `return_needed_services` settles which instance stays. They need nothing
+    that stops.
     """
     if is_fenced_by_watchdog(state.config, me):  # that method relies on a node stopping its services
         return ()
     started = _list_started_instances(state, me)
     spared = started.intersection(winner.left_to_peer)
+    spared |= started & _list_needed_services(state, spared)
     spared.update(name for name in started if is_copy(name) and not requires_fencing(state.config, name))
     dependents = build_dependency_graph(state.config, state.removed_edges).dependents
     stopping = {record.name for record in state.services if me in record.may_run_on} - spared
-    while stopping := spared & {dependent for name in stopping for dependent, _ in dependents.get(name, ())}:
+    while stopping := spared & {
+        other for name in stopping for other, rule in dependents.get(name, ()) if rule.is_hard
+    }:
         spared -= stopping
     return tuple(sorted(spared))
+
+
+def return_needed_services(
+    state: ClusterState, nodeid: NodeId, running: Collection[ServiceName]
+) -> ClusterState:
+    """Give a rejoining node back the released services without which it would stop one that requires fencing.
+
+    `running` is its inventory, which has been merged. The node that took such a service over stops its instance,
+    unless its own dependents need it there, or an operator's request concerns it.
+    """
+    if state.protocol < REQUIRES_QUORUM_SINCE or not has_quorum_services(state.config):
+        return state
+    needed = _list_needed_services(state, _list_started_instances(state, nodeid))
+    for record in filter(None, map(state.service, sorted(needed.intersection(running)))):
+        owner = record.owner
+        if owner is None or owner == nodeid or record.frozen or (record.intent and record.intent.request):
+            continue
+        if record.name in _list_needed_services(
+            state, _list_started_instances(state, owner), local_only=True
+        ):
+            continue
+        free = transitions.mark_gone_from_node(record, owner, ReasonCode.FOUND_RUNNING(), state.wall_s)
+        returned = add_possible_host(transitions.adopt_running_service(free, nodeid), owner)
+        returned = transitions.update_state_dependent_fields(record, returned)
+        state = replace(state, services=upsert_record(state.services, returned))
+    return state
+
+
+def _list_needed_services(
+    state: ClusterState, names: Iterable[ServiceName], *, local_only: bool = False
+) -> set[ServiceName]:
+    """Return the ordinary services with requires="quorum" without which a fenced service among `names` would stop."""
+    instances = index_instances(state.config)
+    targets = build_dependency_graph(state.config, state.removed_edges).targets
+    pending = [name for name in names if instances[name].requires_fencing]
+    seen = set(pending)
+    while pending:
+        service = instances[pending.pop()]
+        required = (rule for rule in service.rules if isinstance(rule, Constraint) and rule.required)
+        wanted = [(rule.service, rule.role) for rule in required if rule.relation is Relation.COLOCATE]
+        hard = (one for one in iter_dependencies(service) if one.is_hard)
+        wanted += ((one.service, one.role) for one in hard if one.is_local or not local_only)
+        found = {name for target in wanted for name in targets.list_instances(*target) if name in instances}
+        pending += found - seen
+        seen |= found
+    return {name for name in seen if not (instances[name].requires_fencing or instances[name].clone)}
 
 
 def _list_started_instances(state: ClusterState, me: NodeId) -> set[ServiceName]:

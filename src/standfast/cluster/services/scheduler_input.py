@@ -167,6 +167,7 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
             records=state.services,
             drained=(),
             without_manager=without_manager,
+            released=frozenset([victim.nodeid for victim in state.fence.victims if victim.is_released]),
             places=None,
             obstacles=obstacles,
             impaired=index_impairments(state) if state.protocol >= IMPAIRMENT_SINCE else {},

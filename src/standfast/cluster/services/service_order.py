@@ -7,6 +7,7 @@ stop its dependents, and its owner waits for that here.
 from collections.abc import Collection, Container, Iterator
 from functools import cached_property
 
+from standfast.cluster.fencing.fence_waivers import requires_fencing
 from standfast.cluster.impairment import index_agent_shortages
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.roles.role_state import list_primaries
@@ -76,12 +77,18 @@ class ClusterOrder:
                 yield primary
 
     def iter_awaited_followers(self, record: ServiceRecord) -> Iterator[ServiceRecord]:
-        """Yield the instances that must share a node with this starting one, but may still run on another."""
+        """Yield the instances that must share a node with this starting one, but may still run on another.
+
+        A leader with requires="quorum" does not wait for what is on a lost node.
+        """
         for name, rule in self.graph.followers.get(record.name, ()):
             other = self._state.service(name)
             if other is not None and other.may_run_on and not other.frozen:
                 leaders = self.graph.targets.list_records(self._state.service, rule.service, rule.role)
-                if not {leader.owner for leader in leaders}.issuperset(get_constraining_hosts(other)):
+                hosts = set(get_constraining_hosts(other)) - {leader.owner for leader in leaders}
+                if hosts and (
+                    requires_fencing(self._state.config, record.name) or any(map(self._state.member, hosts))
+                ):
                     yield other
 
     def iter_unmet_dependencies(self, record: ServiceRecord) -> Iterator[Dependency]:

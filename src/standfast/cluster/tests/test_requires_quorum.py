@@ -28,6 +28,7 @@ def make_service(name, *hosts, requires="quorum", on=2, rules=""):
 VIP = make_service("vip", 1)
 FENCED_VIP = make_service("vip", 1, requires="fencing")
 DB = make_service("db", 2, requires="fencing")
+FOLLOWER = make_service("db", 2, requires="fencing", rules='<colocate service="vip"/>')
 PROXY = '<clone><service name="proxy" requires="quorum"/></clone>'
 RESTARTS = [(), ("daemon 1 dies", "daemon 1 starts"), ("dies 1", "boots 1")]
 
@@ -165,6 +166,39 @@ def test_leader_moves_for_its_follower_while_another_service_awaits_startup_fenc
     assert cluster.list_hosts("vip") == cluster.list_hosts("app") == [1]
 
 
+@pytest.mark.parametrize("size", [2, 3])
+@pytest.mark.parametrize(
+    "before",
+    [
+        (),
+        ("ask -Z service:db by=1",),
+        ("ask -d service:db by=1",),
+        ("stop_fails service:db 2", "check service:db failed"),
+    ],
+    ids=["started", "frozen", "disabled", "failed"],
+)
+def test_leader_fails_over_without_its_follower_that_requires_fencing(before, size):
+    cluster = UnfencedCluster(VIP, FOLLOWER, size=size)
+    cluster.tell(*before, "dies 2")
+    assert (cluster.list_hosts("vip"), cluster.list_hosts("db")) == ([1], [])
+    cluster.tell("override 2 by=1")
+    assert cluster.list_hosts("db") == [1] or before
+
+
+def test_leader_starts_alone_without_its_follower_that_requires_fencing():
+    cluster = UnfencedCluster(VIP, FOLLOWER)
+    cluster.tell("dies 1", "dies 2", "boots 1")
+    assert (cluster.list_hosts("vip"), cluster.list_hosts("db")) == ([1], [])
+
+
+def test_leader_returns_to_its_follower_when_a_late_daemon_rejoins():
+    cluster = UnfencedCluster(VIP, FOLLOWER, size=3)
+    cluster.tell("daemon 2 dies", "time 30000")
+    assert cluster.list_hosts("vip") == [1, 2]
+    assert "stops service:db" not in cluster.tell("daemon 2 starts")
+    assert cluster.list_hosts("vip") == cluster.list_hosts("db") == [2]
+
+
 def test_node_without_quorum_stops():
     cluster = UnfencedCluster(VIP, size=3)
     cluster.tell("cut 1,3 2")
@@ -297,13 +331,47 @@ def test_merge_prefers_a_started_service_to_one_that_waits(holder):
 
 
 def test_merge_keeps_a_fenced_dependent_and_the_update_of_the_other_node():
-    services = VIP, make_service("db", 2, requires="fencing", rules='<colocate service="vip"/>')
+    services = VIP, FOLLOWER
     cluster = UnfencedCluster(*services)
     cluster.tell("cut 1 2")
+    assert cluster.list_hosts("vip") == [1, 2]
     cluster.update(*services, make_service("new", 3))
     assert "node 2 stops service:db" not in cluster.tell("heal")
     assert cluster.list_hosts("vip") == [2]
     assert cluster.list_hosts("new")
+
+
+@pytest.mark.parametrize(
+    ("rules", "is_started"),
+    [
+        ('<colocate service="vip{n}"/>', True),
+        ('<colocate service="vip{n}"/><after service="vip{n}"/>', True),
+        ('<colocate service="vip{n}"/><after service="vip{n}"/>', False),
+        ('<colocate service="app{n}"/><after service="app{n}"/>', True),
+        ('<after service="vip{n}"/>', True),
+        ('<after service="vip{n}"/>', False),
+        ('<after service="vip{n}" mode="soft"/>', True),
+        ('<colocate service="vip{n}"/><after service="vip1"/><after service="vip2"/>', True),
+    ],
+)
+def test_merge_restarts_no_fenced_dependent_on_either_node(rules, is_started):
+    cluster = UnfencedCluster(
+        *(
+            make_service(f"vip{n}", n, on=n)
+            + make_service(f"app{n}", 10 + n, on=n, rules=f'<colocate service="vip{n}"/>')
+            + make_service(f"db{n}", 20 + n, requires="fencing", on=n, rules=rules.format(n=n))
+            for n in (1, 2)
+        )
+    )
+    shared = ("vip1", "vip2", "app1", "app2")
+    cluster.world.may_overlap = {f"service:{name}" for name in shared}
+    cluster.tell(*(() if is_started else ("agents by hand",)), "cut 1 2")
+    assert cluster.list_hosts("vip1") == cluster.list_hosts("vip2") == [1, 2]
+    cluster.world.agents.by_hand = False
+    assert "stops service:db" not in cluster.tell("heal")
+    assert (cluster.list_hosts("db1"), cluster.list_hosts("db2")) == ([1], [2])
+    assert all(len(cluster.list_hosts(name)) == 1 for name in shared)
+    assert not cluster.state.fence.victims
 
 
 @pytest.mark.parametrize("editors", [(1,), (2,), (1, 2), (1, 2, 2)])

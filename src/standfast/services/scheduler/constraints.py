@@ -63,7 +63,9 @@ class Constraints:
         counts: PlacementCounts,
         attributes: Mapping[NodeId, Mapping[str, str]],
         checked: Collection[str],
+        released: frozenset[NodeId],
     ) -> None:
+        self._released = released
         self._counts, self._attributes, self._checked = counts, attributes, checked
         self._index, self._units = counts.rules, counts.rules.units
 
@@ -309,12 +311,21 @@ class Constraints:
         return record is not None and nodeid in record.failed_on and not record.is_unproven
 
     def _list_fixed_followers(self, name: ServiceName) -> list[ServiceRecord]:
-        """Return the direct and indirect followers that claim a node and cannot be taken off it."""
+        """Return the direct and indirect followers that claim a node and cannot be taken off it.
+
+        A follower on a lost node does not hold a leader that has been released from that node.
+        """
         seen, fixed = {name}, []
         stack = list(self._units.get(name, _NO_RULES).followers)
+        leader = self._counts.get_record(name) if self._released else None
+        left = self._released.difference(leader.may_run_on if leader else ())
         while stack:
             record = self._counts.get_record(stack.pop())
-            if record is not None and record.name not in seen and self._counts.get_claims(record):
+            if (
+                record is not None
+                and record.name not in seen
+                and not left.issuperset(self._counts.get_claims(record))
+            ):
                 seen.add(record.name)
                 stack += self._units[record.name].followers
                 fixed += [] if _can_be_stopped(record) else [record]

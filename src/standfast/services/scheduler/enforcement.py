@@ -10,7 +10,6 @@ from standfast.conf.model import Service
 from standfast.conf.policy_model import Role
 from standfast.ids import NodeId, ServiceName
 from standfast.services.clones.copy_set import Decide
-from standfast.services.scheduler.constraints import Constraints
 from standfast.services.scheduler.failback import find_delayed_nodes
 from standfast.services.scheduler.leader_moves import has_stopped_follower, list_leader_moves
 from standfast.services.scheduler.migration import propose_move, supports_live_migration
@@ -225,9 +224,7 @@ class Enforcer:
     def _clear_node(self, name: ServiceName, nodeid: NodeId, placement: PlacementContext) -> PlacementContext:
         """Claim the node for a waiting instance, so that the others leave it and none takes their place."""
         counts = reserve_node(get_counts(placement), name, nodeid)
-        for other in Constraints(counts, placement.attributes, placement.checked).list_displaced(
-            name, nodeid
-        ):
+        for other in make_constraints(replace(placement, places=counts)).list_displaced(name, nodeid):
             if self._index.get_order(other) > self._index.get_order(name):
                 heappush(self._displaced, self._index.get_order(other))
         return replace(placement, places=counts)

@@ -69,6 +69,7 @@ class PlacementContext(Struct, frozen=True):
     checked: frozenset[str] = frozenset()  # the attributes that health checks set
     score_attributes: Mapping[ServiceName, tuple[str, ...]] = {}  # the promotion scores of each clone
     conflicts: ConflictIndex = {}
+    released: frozenset[NodeId] = frozenset()  # lost nodes whose services with requires=quorum may fail over
     config_version: int = 0
     places_units: bool = True  # False while a member's release cannot record failed and awaited nodes
     obstacles: Mapping[ServiceName, Mapping[NodeId, str]] = {}  # why an instance is not ready on a node
@@ -279,7 +280,7 @@ def _explain_conflict(name: ServiceName, context: PlacementContext, *, is_runnin
 
 def make_constraints(context: PlacementContext) -> Constraints:
     """Return the evaluator of constraints."""
-    return Constraints(get_counts(context), context.attributes, context.checked)
+    return Constraints(get_counts(context), context.attributes, context.checked, context.released)
 
 
 def build_constraints(name: ServiceName, context: PlacementContext) -> Constraints | None:
