@@ -1,10 +1,9 @@
 """Finds the periods in which nodes were not active members, and the services left unmonitored meanwhile."""
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from itertools import zip_longest
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -281,18 +280,17 @@ def _add_unmonitored_services(
 ) -> Iterator[Absence]:
     """Add the services that ran there before, unless they were interrupted for the whole time."""
     runs = index_running_events(lines)
-    down: dict[str, list[Interruption]] = {}
-    for one in told:
-        down.setdefault(one.service, []).append(one)
+    # By service: the start of each interruption, and the latest end of those that had begun by then.
+    down: dict[str, list[tuple[int, int]]] = defaultdict(list)
+    for outage in sorted(told, key=attrgetter("from_ms")):
+        earlier = down[outage.service]
+        earlier.append((outage.from_ms, max(outage.until_ms or end_ms, earlier[-1][1] if earlier else 0)))
     for absence in absences:
-        found = {
-            service
-            for service, since_ms, last_ms in find_services_on_absent_node(absence, runs, end_ms)
-            if not any(
-                one.from_ms <= since_ms and (one.until_ms or end_ms) >= last_ms
-                for one in down.get(service, ())
-            )
-        }
+        found = set()
+        for service, since_ms, last_ms in find_services_on_absent_node(absence, runs, end_ms):
+            begun = bisect_right(down[service], since_ms, key=itemgetter(0))
+            if not begun or down[service][begun - 1][1] < last_ms:
+                found.add(service)
         yield replace(absence, unwatched=tuple(sorted(found)))
 
 
@@ -312,7 +310,8 @@ def find_services_on_absent_node(
     until_ms = absence.until_ms or end_ms
     for service, own in runs.items():
         first = max(0, bisect_left(own, absence.from_ms, key=lambda line: line.at_ms) - 1)
-        for run, after in zip_longest(own[first:], own[first + 1 :]):
+        for index in range(first, len(own)):
+            run, after = own[index], own[index + 1] if index + 1 < len(own) else None
             since_ms = max(absence.from_ms, run.at_ms)
             if since_ms >= until_ms:
                 break

@@ -3,9 +3,9 @@
 The commands, the alerts and the console render these records, and group nothing themselves. Pure.
 """
 
+from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import takewhile
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -107,7 +107,7 @@ def build_incidents(report: Report) -> list[Incident]:
     periods += (*report.outages, *report.degraded, *report.partial)
     periods.sort(key=attrgetter("from_ms"))
     incidents = sorted(map(_build_incident, _group_periods(periods, report)), key=attrgetter("from_ms"))
-    return [_add_operator_changes(one, report) for one in incidents]
+    return list(_add_operator_changes(incidents, report))
 
 
 def find_open_outage(incidents: Iterable[Incident], service: str) -> tuple[Incident, Outage] | None:
@@ -165,10 +165,9 @@ def _iter_links(period: _Period, report: Report) -> Iterator[_Link]:
             yield _Link("origin", period.failed_service, from_ms, from_ms)
     elif isinstance(period, QuorumLoss):
         yield _Link("simultaneous losses", "", from_ms, from_ms)
-        absent = [
-            one for one in report.absences if one.from_ms <= from_ms + GAP_MS and from_ms <= _get_end_ms(one)
-        ]
-        if absent and from_ms - absent[-1].from_ms <= DETECTION_MS:
+        first = bisect_left(report.absences, from_ms - DETECTION_MS, key=attrgetter("from_ms"))
+        end = bisect_right(report.absences, from_ms + GAP_MS, key=attrgetter("from_ms"))
+        if absent := [absence for absence in report.absences[first:end] if from_ms <= _get_end_ms(absence)]:
             yield _Link("origin", absent[-1].node, from_ms, from_ms)
 
 
@@ -229,27 +228,35 @@ def _rank_as_root(period: _Period) -> int:
     return 2
 
 
-def _add_operator_changes(incident: Incident, report: Report) -> Incident:
-    root = incident.root
-    request = change = None
-    if isinstance(root, Outage | Absence):
-        request = next((one for one in report.deeds if root.request and one.request == root.request), None)
-    if isinstance(root, Outage):
-        cause = root.request or _find_preceding_request(root, report.outages)
-        change = next((one for one in report.configs if cause and one.request == cause), None)
-    actions = tuple(
-        one
-        for one in report.deeds
-        if one is not request and incident.is_open_at(one.at_ms) and _is_related_action(one, incident, report)
-    )
-    return replace(incident, request=request, change=change, actions=actions)
+def _add_operator_changes(incidents: Iterable[Incident], report: Report) -> Iterator[Incident]:
+    requests = {action.request: action for action in reversed(report.deeds)}
+    changes = {change.request: change for change in reversed(report.configs)}
+    outages: dict[str, list[Outage]] = defaultdict(list)
+    for outage in report.outages:
+        outages[outage.service].append(outage)
+    for incident in incidents:
+        root = incident.root
+        request = change = None
+        if isinstance(root, Outage | Absence) and root.request:
+            request = requests.get(root.request)
+        if isinstance(root, Outage):
+            cause = root.request or _find_preceding_request(root, outages[root.service])
+            change = changes.get(cause) if cause else None
+        first = bisect_left(report.deeds, incident.from_ms, key=attrgetter("at_ms"))
+        end = bisect_right(report.deeds, incident.until_ms or _NO_END_MS, key=attrgetter("at_ms"))
+        actions = tuple(
+            action
+            for action in report.deeds[first:end]
+            if action is not request and _is_related_action(action, incident, changes)
+        )
+        yield replace(incident, request=request, change=change, actions=actions)
 
 
-def _is_related_action(action: OperatorAction, incident: Incident, report: Report) -> bool:
+def _is_related_action(action: OperatorAction, incident: Incident, changes: Mapping[str, NewConfig]) -> bool:
     """Return True for a request about a node of an incident, or about a service that was still affected."""
     if action.is_config_change:
         # Any new version triggers a retry, but that does not make it part of the incident.
-        text = next((one.changes for one in report.configs if one.request == action.request), "")
+        text = changes[action.request].changes if action.request in changes else ""
         is_shared = (
             "resources/" in text or "failoverdomain" in text or (bool(incident.fencings) and "fence" in text)
         )
@@ -267,11 +274,13 @@ def _is_related_action(action: OperatorAction, incident: Incident, report: Repor
     )
 
 
-def _find_preceding_request(failure: Outage, outages: Iterable[Outage]) -> str | None:
+def _find_preceding_request(failure: Outage, own: Sequence[Outage]) -> str | None:
     """Return the ID of the request that restarted a service which then failed before it had become stable."""
-    earlier = takewhile(lambda one: one.from_ms < failure.from_ms, outages if failure.is_failure else ())
-    own = [one for one in earlier if one.service == failure.service]
-    return own[-1].request if own and failure.from_ms - _get_end_ms(own[-1]) < STABLE_MS else None
+    index = bisect_left(own, failure.from_ms, key=attrgetter("from_ms"))
+    if not failure.is_failure or not index:
+        return None
+    previous = own[index - 1]
+    return previous.request if failure.from_ms - _get_end_ms(previous) < STABLE_MS else None
 
 
 def _get_end_ms(period: _Period) -> int:

@@ -1,8 +1,9 @@
 """Estimates how long a lost node kept running its services, from what it reported after returning."""
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Sequence
+from itertools import accumulate
 from operator import attrgetter
 
 from msgspec import Struct
@@ -43,6 +44,10 @@ class LastAliveIndex:
         self._woke: dict[str, list[LedgerLine]] = defaultdict(list)
         reports: dict[tuple[str, int], list[LedgerLine]] = defaultdict(list)  # by reporter and time
         self._missed = _index_contact_losses(lines)
+        self._missed_until_ms = {  # for each loss of contact, when it and all earlier ones had expired
+            node: list(accumulate((loss.until_ms for loss in losses), max))
+            for node, losses in self._missed.items()
+        }
         for line in lines:
             if line.event == WOKE:
                 self._woke[line.subject].append(line)
@@ -101,8 +106,13 @@ class LastAliveIndex:
 
     def _find_missed_heartbeats(self, node: str, since_ms: int, at_ms: int) -> ServiceEndTime | None:
         """Return when the node fell silent, if that silence began after `since_ms` and covers `at_ms`."""
-        missed = (m for m in self._missed.get(node, ()) if m.end.at_ms >= since_ms)
-        return next((m.end for m in missed if m.end.at_ms <= at_ms <= m.until_ms), None)
+        losses = self._missed.get(node, ())
+        first = bisect_left(self._missed_until_ms.get(node, ()), at_ms)
+        end = bisect_right(losses, at_ms, key=_get_loss_start_ms)
+        return next(
+            (loss.end for loss in losses[first:end] if loss.end.at_ms >= since_ms and at_ms <= loss.until_ms),
+            None,
+        )
 
     def _estimate_unclamped_stop_time(
         self, service: str, node: str, assumed: ServiceEndTime, since_ms: int, lost_ms: int | None
@@ -197,7 +207,11 @@ def _index_contact_losses(lines: Sequence[LedgerLine]) -> dict[str, list[_Contac
         if line.event in ("fence.awaited", "member.away"):  # the cluster continues without the node
             _set_contact_loss_expiry(found[node], refuted[node], line.at_ms, until_ms=_UNTIL_BACK)
             gone.add(node)
-    return found
+    return {node: sorted(losses, key=_get_loss_start_ms) for node, losses in found.items()}
+
+
+def _get_loss_start_ms(loss: _ContactLoss) -> int:
+    return loss.end.at_ms
 
 
 def _add_stall_uncertainty(missed: LedgerLine, woke: LedgerLine | None) -> LedgerLine:

@@ -100,7 +100,8 @@ class OutageDivider:
         self._lines = lines
         self._waits: dict[str, list[LedgerLine]] = defaultdict(list)
         self._faults: dict[str, list[LedgerLine]] = defaultdict(list)  # by node or configured service
-        self._node_events: dict[str, list[LedgerLine]] = defaultdict(list)
+        self._standby_events: dict[str, list[LedgerLine]] = defaultdict(list)
+        self._presence_events: dict[str, list[LedgerLine]] = defaultdict(list)
         self._power_losses = [line for line in lines if line.event == DAEMON_STARTED and line.unsure_ms]
         self._renames = {(line.at_ms, line.subject): line for line in lines if line.event == RENAMED}
         is_stopping = False
@@ -110,8 +111,10 @@ class OutageDivider:
             )
             if is_stopping and line.wait == WaitKind.RETRY:
                 continue  # nothing has failed: no node accepts services during a full stop
-            if line.event in _STANDBY_EVENTS or line.event in _PRESENCE_EVENTS:
-                self._node_events[line.subject].append(line)
+            if line.event in _STANDBY_EVENTS:
+                self._standby_events[line.subject].append(line)
+            if line.event in _PRESENCE_EVENTS:
+                self._presence_events[line.subject].append(line)
             if line.wait:
                 self._waits[line.subject].append(line)
             if _is_fault(line) or line.wait in _UNPLANNED_WAITS:
@@ -144,10 +147,9 @@ class OutageDivider:
 
     def _find_node_obstacle(self, node: str, at_ms: int) -> OutageShare | None:
         """Return the wait for a node that is in standby or absent at this time."""
-        latest = _select_period(self._node_events.get(node, ()), 0, at_ms)[::-1]
-        if next((one.event for one in latest if one.event in _STANDBY_EVENTS), "") == "node.drained":
+        if _find_last_event(self._standby_events[node], at_ms) == "node.drained":
             return OutageShare(f"waiting for the standby of {node} to end", is_planned=True)
-        presence = next((one.event for one in latest if one.event in _PRESENCE_EVENTS), "member.online")
+        presence = _find_last_event(self._presence_events[node], at_ms) or "member.online"
         if presence == "member.online":
             return None
         return OutageShare(f"waiting for {node} to rejoin", is_planned=presence == "member.left")
@@ -232,6 +234,11 @@ class OutageDivider:
 
 def _select_period(lines: Sequence[LedgerLine], from_ms: int, until_ms: int) -> Sequence[LedgerLine]:
     return lines[bisect_left(lines, from_ms, key=_get_time) : bisect_right(lines, until_ms, key=_get_time)]
+
+
+def _find_last_event(lines: Sequence[LedgerLine], at_ms: int) -> str:
+    end = bisect_right(lines, at_ms, key=_get_time)
+    return lines[end - 1].event if end else ""
 
 
 def _is_fault(line: LedgerLine) -> bool:

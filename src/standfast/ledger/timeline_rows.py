@@ -1,6 +1,8 @@
 """Builds the rows of the report's timeline chart: the states of each service and node over time."""
 
+from bisect import bisect_left
 from collections.abc import Iterable, Sequence
+from operator import attrgetter, itemgetter
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -64,7 +66,7 @@ def build_service_rows(
             label = _COPIES if is_copy(line.subject) else line.node
             starts.setdefault(get_outage_subject(line.subject), []).append((line.at_ms, label))
     by_service: dict[str, list[Outage]] = {}
-    for outage in outages:
+    for outage in sorted(outages, key=attrgetter("from_ms")):
         by_service.setdefault(outage.service, []).append(outage)
     for service in services:
         places, broken = starts.get(service, []), by_service.get(service, [])
@@ -91,12 +93,16 @@ def build_node_rows(
     planned = set()
     for absence in absences:
         known = turns.get(absence.node, [])
-        before = [turn for turn in known if absence.until_ms is None or turn[0] < absence.until_ms]
-        online = max((n for n, turn in enumerate(before) if turn[1]), default=-1)
-        if before and (online < 0 or before[online][0] <= absence.from_ms):
+        end = (
+            len(known)
+            if absence.until_ms is None
+            else bisect_left(known, absence.until_ms, key=itemgetter(0))
+        )
+        online = next((n for n in reversed(range(end)) if known[n][1]), -1)
+        if end and (online < 0 or known[online][0] <= absence.from_ms):
             # The absence has the better estimate. When all nodes lose power, none of them logs the loss of another.
-            word = "offline" if before[-1][1] else before[online + 1][2]
-            known[online + 1 : len(before)] = [(absence.from_ms, False, word)]
+            word = "offline" if known[end - 1][1] else known[online + 1][2]
+            known[online + 1 : end] = [(absence.from_ms, False, word)]
         if absence.is_planned:
             planned.add((absence.node, absence.from_ms))
     rows = []
@@ -121,9 +127,8 @@ def _build_service_segments(
     for number, (at_ms, node) in enumerate(places):
         next_ms = places[number + 1][0] if number + 1 < len(places) else until_ms
         from_ms = at_ms
-        for one in sorted(
-            (one for one in broken if at_ms <= one.from_ms < next_ms), key=lambda one: one.from_ms
-        ):
+        first, end = (bisect_left(broken, ms, key=attrgetter("from_ms")) for ms in (at_ms, next_ms))
+        for one in broken[first:end]:
             found.append(TimelineSegment(from_ms=from_ms, until_ms=one.from_ms, is_up=True, label=node))
             if one.until_ms is None or not one.target or node not in (one.target, _COPIES):
                 break
