@@ -4,12 +4,14 @@ import argparse
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from packages import deb, rpm
 from packages.contents import lay_out, make_wheel
+from packages.repository import find_signing_keys, publish_package
 from packages.targets import MACHINES, TARGETS, Form, Target
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -31,6 +33,11 @@ def main() -> int:
     parser.add_argument(
         "--commit", help="of an earlier commit, without manual pages: to try an upgrade from it"
     )
+    parser.add_argument(
+        "--sign",
+        metavar="KEY",
+        help="also write apt and dnf repositories to dist/repository, signed with this GnuPG key",
+    )
     asked = parser.parse_args()
     if unknown := [name for name in asked.name if name not in names]:
         parser.error(f'there is no distribution "{unknown[0]}"; choose among: {", ".join(names)}')
@@ -40,9 +47,20 @@ def main() -> int:
         if not asked.name or target.name in asked.name
     ]
     try:
-        asked.into.mkdir(parents=True, exist_ok=True)
+        keys = [] if asked.sign is None else find_signing_keys(asked.sign)
+        if asked.sign is not None and len(keys) != 1:
+            parser.error(
+                f'--sign "{asked.sign}" matches {len(keys)} keys that can sign; '
+                "give one fingerprint from: gpg --list-secret-keys"
+            )
+        into = asked.into.resolve()
+        into.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(prefix="standfast-package-") as scratch:
-            _make(targets, asked.commit, Path(scratch), asked.into.resolve())
+            for target, package in _build_packages(targets, asked.commit, Path(scratch), into):
+                if keys:
+                    _say(f"the repository {into / 'repository' / target.name}")
+                    publish_package(package, target, into / "repository", keys[0])
+                print(package, flush=True)
     except subprocess.CalledProcessError as failure:
         words = failure.cmd[2:] if failure.cmd[0] == sys.executable else failure.cmd
         print(f"run: {words[0]} failed; fix the error above and try again", file=sys.stderr)
@@ -53,7 +71,9 @@ def main() -> int:
     return 0
 
 
-def _make(targets: list[Target], commit: str | None, work: Path, into: Path) -> None:
+def _build_packages(
+    targets: list[Target], commit: str | None, work: Path, into: Path
+) -> Iterator[tuple[Target, Path]]:
     source = ROOT
     if commit is None:
         _say("this release and its manual pages")
@@ -73,7 +93,7 @@ def _make(targets: list[Target], commit: str | None, work: Path, into: Path) -> 
         folder = work / target.name
         lay_out(ROOT, target, work / "share", wheel, folder)
         build = deb.build if target.form is Form.DEB else rpm.build
-        print(build(target, release, folder, into), flush=True)
+        yield target, build(target, release, folder, into)
 
 
 def _say(what: str) -> None:

@@ -1,0 +1,44 @@
+"""Publishes packages as signed apt and dnf repositories: plain files, in one directory for each distribution.
+
+Source: apt-ftparchive(1), sources.list(5) on flat repositories, createrepo_c(8), rpmsign(8).
+"""
+
+import shutil
+import subprocess
+from pathlib import Path
+
+from packages.targets import Form, Target
+
+KEY_FILE = "standfast.asc"
+
+
+def find_signing_keys(name: str) -> list[str]:
+    """Return the fingerprints of the secret keys in GnuPG's keyring that match a name and can sign today."""
+    command = ("gpg", "--with-colons", "--list-secret-keys", "--", name)
+    listing = subprocess.run(command, capture_output=True, check=False, errors="replace").stdout
+    records = [line.split(":") for line in listing.splitlines()]
+    return [records[n + 1][9] for n, fields in enumerate(records) if fields[0] == "sec" and "S" in fields[11]]
+
+
+def publish_package(package: Path, target: Target, repository: Path, fingerprint: str) -> None:
+    """Add a package to its distribution's directory. Earlier packages stay available, for a downgrade."""
+    directory = repository / target.name
+    directory.mkdir(parents=True, exist_ok=True)
+    (repository / KEY_FILE).write_bytes(_run(directory, "gpg", "--armor", "--export", fingerprint))
+    sign = ("gpg", "--armor", "--digest-algo", "SHA256", "--local-user", fingerprint)
+    if target.form is Form.DEB:
+        shutil.copy(package, directory)
+        (directory / "Packages").write_bytes(_run(directory, "apt-ftparchive", "packages", "."))
+        origin = "APT::FTPArchive::Release::Origin=Standfast"
+        release = _run(directory, "apt-ftparchive", "--option", origin, "release", ".")
+        (directory / "InRelease").write_bytes(_run(directory, *sign, "--clearsign", data=release))
+    else:
+        macros = ("--define", f"_gpg_name {fingerprint}", "--define", f"__gpg {shutil.which('gpg')}")
+        _run(directory, "rpmsign", "--addsign", *macros, str(package))
+        shutil.copy(package, directory)
+        _run(directory, "createrepo_c", "--quiet", ".")
+        _run(directory, *sign, "--yes", "--detach-sign", "repodata/repomd.xml")
+
+
+def _run(directory: Path, *command: str, data: bytes | None = None) -> bytes:
+    return subprocess.run(command, cwd=directory, input=data, stdout=subprocess.PIPE, check=True).stdout
