@@ -139,7 +139,9 @@ def test_own_files_are_brought_to_a_node_that_runs(three: BootSite) -> None:
 def test_rollout_brings_a_new_image_to_all_nodes_and_the_service_goes_on(three: BootSite) -> None:
     image = three.build_image()
     three.run_and_show("standfast", "boot", "image", "use", str(image))
-    three.narrator.stream(three.core, "standfast", "boot", "rollout")  # it has a timeout for each step
+    three.narrator.run_on_terminal(
+        three.core, "standfast", "boot", "rollout"
+    )  # it has a timeout for each step
     assert {three.list_boots(name)[-1].image for name in three.nodes} == {image}
     three.await_members(*three.nodes)
     three.wait_for_service_response(*three.nodes)

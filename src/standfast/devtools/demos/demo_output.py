@@ -4,9 +4,10 @@ import os
 import shlex
 import subprocess
 import sys
+import termios
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Protocol, TextIO, TypeVar
 
@@ -24,7 +25,8 @@ COMMAND_S_MAX = 60.0  # default command timeout
 EMBEDDED_TIMING_NOTE = (
     "The embedded engine detects a power loss immediately. For real timing, add: --engine corosync"
 )
-_BOLD, _DIM, _PLAIN = "\x1b[1m", "\x1b[2m", "\x1b[0m"
+TERMINAL_SIZE = (50, 110)  # rows and columns
+_BOLD, _DIM, _PLAIN, _ERASE_LINE = "\x1b[1m", "\x1b[2m", "\x1b[0m", "\x1b[K"
 _TO_ASCII = str.maketrans("┌┐└┘─│═◀▶▼█·", "++++-|=<>v#.")
 _Found = TypeVar("_Found")
 
@@ -67,19 +69,29 @@ class Narrator:
         self._print_prompt(node, words)
         return self._print_result(node, words, node.run(words, timeout_s=limit_s), expect)
 
-    def stream(self, node: Node, *words: str) -> None:
-        """Run a long command and print its output as it arrives. Raises StandfastError if it fails."""
+    def run_on_terminal(self, node: Node, *words: str, expect: int | None = 0) -> None:
+        """Run a command and print what a terminal shows, also if the demonstration is piped. Raises StandfastError."""
         self._print_prompt(node, words)
-        readable, writable = os.pipe()
-        with os.fdopen(readable, errors="replace") as lines, Path(os.devnull).open("rb") as null:
+        controller, terminal = os.openpty()
+        termios.tcsetwinsize(terminal, TERMINAL_SIZE)
+        environment = {} if self._colour else {"NO_COLOR": "1"}
+        with (
+            os.fdopen(controller, errors="replace", newline="\r\n") as lines,
+            Path(os.devnull).open("rb") as null,
+        ):
             try:
-                command = node.start(words, stdin=null.fileno(), stdout=writable, stderr=writable)
+                command = node.start(
+                    words, stdin=null.fileno(), stdout=terminal, stderr=terminal, environment=environment
+                )
             finally:
-                os.close(writable)
+                os.close(terminal)
             with closing(command):
-                for line in lines:
-                    self._print(line.rstrip("\n"))
-                self._print_result(node, words, subprocess.CompletedProcess(words, command.wait(), "", ""), 0)
+                with suppress(OSError):  # a terminal reports its end as an I/O error
+                    for line in lines:  # a progress line is overwritten after a carriage return
+                        self._print(line.removesuffix("\r\n").rpartition("\r")[2].replace(_ERASE_LINE, ""))
+                self._print_result(
+                    node, words, subprocess.CompletedProcess(words, command.wait(), "", ""), expect
+                )
 
     def run_on_all(self, nodes: Sequence[Machine], *words: str, limit_s: float = COMMAND_S_MAX) -> None:
         """Run a command on several machines in parallel, and print the results in order. Raises

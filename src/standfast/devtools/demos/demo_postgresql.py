@@ -61,7 +61,9 @@ class _PostgresqlDemo:
 
     def adopt_server(self) -> None:
         self._narrator.print_heading(f"Replicate the server to {_SECOND}")
-        self._narrator.stream(self._lab.node(_FIRST), *postgresql.build_adopt_command(self._lab), "--yes")
+        self._narrator.run_on_terminal(
+            self._lab.node(_FIRST), *postgresql.build_adopt_command(self._lab), "--yes"
+        )
         self._show_status(FailoverRisk.SAFE)
 
     def switch_over(self) -> None:
