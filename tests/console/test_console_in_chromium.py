@@ -20,6 +20,7 @@ from tests.support.storage_examples import add_storage
 
 from standfast.ids import ServiceName
 from standfast.wire.control.protocol import Move, Moves
+from standfast.wire.control.service_logs import LogsOutput, NodeLogs, ResourceLog
 from standfast.wire.management.ricci import ClusterFiles
 
 pytestmark = [
@@ -106,6 +107,9 @@ def test_overview_of_three_nodes_and_seven_services_fits_one_screen(page: Chromi
         "document.querySelectorAll('.node-card .placed li').length === 7 && document.querySelector('.problem')"
     )
     assert page.run("document.documentElement.scrollHeight") <= 900
+    page.show(390, 660)
+    assert page.run("document.querySelector('.problem').getBoundingClientRect().top") < 400
+    page.show(1366, 900)
     nodes.tell(first, before)
     page.until("!document.querySelector('.map .unheard')")
 
@@ -123,6 +127,19 @@ def test_page_follows_the_cluster_at_once(page: Chromium, nodes: StandIns) -> No
     assert min(took_s) < SHOWN_S_MAX
     assert page.run("document.querySelector('details.menu').open"), "what a person has opened stays open"
     assert "vapp3: offline" in page.run("document.querySelector('.problems').innerText")
+
+
+def test_log_follows_new_lines(page: Chromium, nodes: StandIns) -> None:
+    def write_log(*lines):
+        output = LogsOutput(WEB, (NodeLogs(node="vapp1", logs=(ResourceLog("process:web", "/log", lines),)),))
+        command = f"standfast service logs {WEB} --lines=50 --json"
+        nodes.nodes["vapp1"].outputs[command] = (encode(output).decode(), 0)
+
+    write_log("first")
+    page.open(page.run("location.origin") + f"/clusters/votus/services/{WEB}/logs")
+    page.until("document.querySelector('pre')?.innerText === 'first'")
+    write_log("first", "<b>second")
+    page.until("document.querySelector('pre').innerText.endsWith('<b>second')")
 
 
 def test_dialog_shows_consequences_and_then_the_output(page: Chromium, nodes: StandIns) -> None:

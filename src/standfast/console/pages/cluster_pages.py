@@ -205,6 +205,7 @@ def show_service(visit: RequestContext, layout: str) -> Response:
         "Services",
         problems=select_problems(cluster, service=name),
         entry=entry,
+        badges=READINESS_BADGES,
         instances={one.name: one for one in cluster.services if one.service == name},
     )
 

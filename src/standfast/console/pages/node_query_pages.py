@@ -3,11 +3,13 @@
 import asyncio
 from functools import partial
 
+from msgspec.structs import replace
 from starlette.responses import Response
 
 from standfast.boot.server.boot_overview import BootStatus, list_recommended_actions
 from standfast.cli.doctor.findings import Finding
 from standfast.cli.ledger.why import ServiceExplanation
+from standfast.conf.instances import get_configured_name
 from standfast.console.composer.tree import build_resource_tree, list_resource_groups
 from standfast.console.config.drafts import parse_draft_text
 from standfast.console.http_errors import RequestError
@@ -25,12 +27,14 @@ from standfast.console.pages.paging import select_page
 from standfast.console.pages.timeline import SPANS, TimelineReport, build_chart, prepare_report
 from standfast.console.pages.timeline_events import EVENTS_PER_PAGE, list_events
 from standfast.console.web.request_context import RequestContext
+from standfast.ids import ServiceName
 from standfast.ledger.legacy.text import strip_placement_choice
 from standfast.text import format_duration
 from standfast.wire.control.protocol import History
 from standfast.wire.control.service_logs import LOGS_CALL_S_MAX, LogsOutput
 
 LOG_LENGTHS = ("50", "200", "1000")
+INCIDENTS_MAX = 5  # on the page of a service
 DOCTOR_S = 60.0  # some checks wait for timeouts
 REPORT_S = 30.0  # a month of a busy cluster is long
 
@@ -161,17 +165,42 @@ async def show_boot_status(visit: RequestContext) -> Response:
     return render_cluster_tab(visit, "boots.html", "Nodes", node=node, found=found, todo=todo, error=error)
 
 
+async def show_service_history(visit: RequestContext) -> Response:
+    """Show a service's availability in the last 30 days, and its latest incidents."""
+    service = get_requested_service(visit)
+    name = service.service or service.name
+    report, error = await _fetch_report(visit, "30d")
+    chart, incidents = None, []
+    if report is not None:
+        rows = tuple(row for row in report.timeline if get_configured_name(ServiceName(row.name)) == name)
+        chart = build_chart(replace(report, timeline=rows))
+        incidents = [event for event in list_events(report) if event.is_incident and name in event.services]
+    return render_cluster_tab(
+        visit,
+        "service_history.html",
+        "Services",
+        name=name,
+        report=report,
+        error=error,
+        chart=chart,
+        incidents=incidents[:INCIDENTS_MAX],
+    )
+
+
+async def _fetch_report(visit: RequestContext, since: str) -> tuple[TimelineReport | None, str]:
+    command = ("standfast", "report", "--json", "--since", since)
+    report, error = await run_json_query(visit, command, TimelineReport, within_s=REPORT_S)
+    return None if report is None else prepare_report(report, get_requested_cluster(visit).status), error
+
+
 async def show_timeline(visit: RequestContext) -> Response:
     """Show the cluster's timeline."""
     query = visit.request.query_params
     since, search = query.get("since", "24h"), query.get("q", "")
     if since not in dict(SPANS):
         raise RequestError(f'invalid time range "{since}"; choose one on the page', code="story-since")
-    report, error = await run_json_query(
-        visit, ("standfast", "report", "--json", "--since", since), TimelineReport, within_s=REPORT_S
-    )
-    if report is not None:
-        report = prepare_report(report, get_requested_cluster(visit).status)
+    report, error = await _fetch_report(visit, since)
+    events = sorted(list_events(report, search) if report else (), key=lambda event: not event.is_incident)
     return render_cluster_tab(
         visit,
         "timeline.html",
@@ -183,7 +212,5 @@ async def show_timeline(visit: RequestContext) -> Response:
         report=report,
         error=error,
         chart=build_chart(report, search) if report else None,
-        events=select_page(
-            list_events(report, search) if report else (), query.get("page", ""), EVENTS_PER_PAGE
-        ),
+        events=select_page(events, query.get("page", ""), EVENTS_PER_PAGE),
     )

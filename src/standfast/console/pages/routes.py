@@ -86,6 +86,7 @@ _CLUSTER = (
     Endpoint("POST", f"{ONE}/nodes/{{node}}/remove", Right.MEMBERSHIP, membership_pages.remove_node),
     Endpoint("GET", f"{ONE}/services/{{service}}/why", Right.VIEW, node_query_pages.explain_placement),
     Endpoint("GET", f"{ONE}/services/{{service}}/resources", Right.VIEW, node_query_pages.show_resources),
+    Endpoint("GET", f"{ONE}/services/{{service}}/history", Right.VIEW, node_query_pages.show_service_history),
     Endpoint(
         "GET", f"{ONE}/services/{{service}}/output", Right.SERVICE_CMD, node_query_pages.show_agent_output
     ),

@@ -3,6 +3,7 @@
 Pure.
 """
 
+import re
 from collections import Counter
 
 from msgspec import Struct, field
@@ -213,5 +214,6 @@ def _sum_unplanned_ms(row: TimelineRow) -> int:
 
 
 def contains_words(text: str, search: str) -> bool:
-    """Whether `text` contains all words of `search`, in any case."""
-    return all(word in text.casefold() for word in search.casefold().split()[:WORDS_MAX])
+    """Whether each word of `search` begins a word of `text`, in any case: "db" does not find "standby"."""
+    words = search.casefold().split()[:WORDS_MAX]
+    return all(re.search(f"(?:(?<![a-z])|(?![a-z])){re.escape(word)}", text.casefold()) for word in words)

@@ -49,6 +49,8 @@ class Event(Struct, frozen=True, kw_only=True):
     steps: tuple[Step, ...] = ()
     effects: tuple["Event", ...] = ()
     omitted: int = 0
+    is_incident: bool = False  # an unplanned loss of service or redundancy
+    services: frozenset[str] = frozenset()  # the configured names of those that it affected
 
 
 def list_events(report: TimelineReport, search: str = "") -> tuple[Event, ...]:
@@ -98,7 +100,12 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
         if incident.request and not incident.request.is_config_change and not has_lost_node:
             caused.setdefault(incident.request, []).extend(incident.downtimes)
         elif events := _list_incident_events(incident, report):
-            yield replace(events[0], effects=tuple(events[1:]))
+            yield replace(
+                events[0],
+                effects=tuple(events[1:]),
+                is_incident=not incident.is_planned,
+                services=frozenset(incident.services),
+            )
     yield from _iter_lock_and_config_events(report)
     for action, following in zip_longest(report.deeds, report.deeds[1:]):
         if not action.is_config_change and (action in caused or not _is_preparation(action, following)):
@@ -240,6 +247,8 @@ def _build_operator_event(action: OperatorAction, outages: Sequence[Outage], rep
         keywords=f"{action.operator} {action.previous}",
         steps=tuple(Step(action.at_ms, text) for text in details if text),
         effects=_build_effects(outages),
+        is_incident=is_harmful,
+        services=frozenset(get_configured_name(ServiceName(outage.service)) for outage in outages),
     )
 
 

@@ -6,6 +6,7 @@ import { enableFilters } from "./filter.js";
 import { restoreFocusAfterDialogs } from "./focus.js";
 import { follow } from "./live.js";
 import { loadParts } from "./loads.js";
+import { followLogs } from "./logs.js";
 import { submitFormsInPlace } from "./refusals.js";
 import { enableSelection } from "./selection.js";
 import { followTask } from "./tasks.js";
@@ -22,6 +23,7 @@ loadParts(main);
 submitFormsInPlace(main);
 guardForms();
 for (const task of main.querySelectorAll("[data-task]")) followTask(task);
+for (const checkbox of main.querySelectorAll("[data-follow]")) followLogs(checkbox, document.getElementById("log-lines"));
 if (main.hasAttribute("data-live")) follow(main, document.getElementById("lost"));
 
 

@@ -1,0 +1,48 @@
+"""The resources, readiness and history on the page of a service."""
+
+import pytest
+
+from standfast.console.pages.tests.example_clusters import ALL, NOW_MS, change_status, cluster, node, service
+from standfast.console.pages.tests.test_asked_pages import ONE, shown
+from standfast.console.pages.tests.test_cluster_pages import look
+from standfast.console.pages.tests.test_readiness_page import ROWS
+from standfast.console.pages.tests.visitor import Visitor
+from standfast.console.pages.timeline import contains_words
+from standfast.console.permissions import EVERYTHING, Grants
+from standfast.wire.management.ricci import Right
+
+WEB = f"{ONE}/services/service:web"
+VIEWER = Grants(clusters={"votus": frozenset({Right.VIEW})})
+
+
+@pytest.mark.parametrize(("grants", "links"), [(EVERYTHING, ["Edit process w"]), (VIEWER, [])])
+def test_resources_are_edited_from_their_rows_by_those_who_may(tmp_path, grants, links):
+    (table,) = look(Visitor(tmp_path, ALL, NOW_MS, grants), f"{WEB}/resources").xpath("//table")
+    assert [link.text_content() for link in table.xpath(".//td[@class='do']/a")] == links
+
+
+def test_readiness_names_what_a_node_lacks(tmp_path):
+    nodes, services = (node("vapp1", 1), node("vapp2", 2)), (service("service:web", "started", "vapp1"),)
+    visitor = Visitor(tmp_path, (change_status(cluster("votus", nodes, services), readiness=ROWS),), NOW_MS)
+    assert "vapp1 Ready runs here vapp2 Not ready /<b> is missing; install it" in shown(visitor.get(WEB))
+
+
+def test_history_has_only_this_service_and_its_incidents(tmp_path):
+    visitor = Visitor(tmp_path, ALL, NOW_MS)
+    assert [name.text for name in look(visitor, f"{WEB}/history").find_class("lane-name")] == ["web"]
+    text = shown(visitor.get(f"{WEB}/history"))
+    assert "vapp1 was fenced" in text
+    assert "clusvcadm -d mail" not in text
+    visitor.commands.silent = True
+    assert "timed out" in shown(visitor.get(f"{WEB}/history"))
+
+
+def test_history_of_the_cluster_lists_incidents_first(tmp_path):
+    incidents, routine = shown(Visitor(tmp_path, ALL, NOW_MS).get(f"{ONE}/story")).split("Requests, changes")
+    assert "vapp1 was fenced" in incidents
+    assert "clusvcadm -d mail" in routine
+
+
+def test_search_matches_the_beginnings_of_words():
+    texts = ("standby vapp2", "shop-db moved to vapp2", "DB2")
+    assert [contains_words(text, "db 2") for text in texts] == [False, True, True]
