@@ -42,6 +42,7 @@ nav:
       - operate/automation.md
   - Workloads:
       - workloads/virtual-ip.md
+      - workloads/routed-networks.md
       - workloads/load-balancing.md
       - workloads/servers.md
       - workloads/postgresql.md
@@ -62,6 +63,7 @@ nav:
   - Reference:
       - reference/guarantees.md
       - reference/platforms.md
+      - reference/releases.md
       - reference/commands.md
       - reference/cluster-conf.md
       - reference/agents.md

@@ -64,7 +64,7 @@ def build(target: Target, release: str, folder: Path, dist: Path) -> Path:
     version = f"{release}-{target.suffix}"
     docs = folder / "usr/share/doc/standfast"
     (docs / "copyright").write_text((FILES / "copyright").read_text())
-    change = f"standfast ({version}) unstable; urgency=medium\n\n  * See the pages in this folder.\n\n"
+    change = f"standfast ({version}) unstable; urgency=medium\n\n  * See CHANGELOG.md.\n\n"
     entry = f"{change} -- {MAINTAINER}  {formatdate()}\n"
     (docs / "changelog.Debian.gz").write_bytes(gzip.compress(entry.encode(), 9, mtime=0))
     overrides = folder / "usr/share/lintian/overrides/standfast"

@@ -51,7 +51,7 @@ cp -a {folder}/. %{{buildroot}}/
 
 %changelog
 * {day} {maintainer} - {version}-{release}
-- See the pages in /usr/share/doc/standfast.
+- See /usr/share/doc/standfast/CHANGELOG.md.
 """
 
 

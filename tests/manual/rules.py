@@ -23,6 +23,7 @@ _TEST_HISTORY = re.compile(r"\btests/\w+")
 _BEFORE_A_COMMAND = {"", "sudo", "exec", "do", "then", "until", "if", "!", "--", "|", "||", "&&", ";", "("}
 _PLACEHOLDER = re.compile(r"[A-Z]{2}|\b[A-Z]\b|\$")
 UPGRADING = DOCS / "migrate/upgrading.md"
+RELEASES = DOCS / "reference/releases.md"
 RHCS = DOCS / "migrate/rhcs.md"
 ERRORS = DOCS / "reference/errors.md"
 
@@ -42,10 +43,8 @@ def find_misplaced_words(page: Path, text: str) -> Iterator[str]:
     text = _GENERATED.sub(lambda found: "\n" * found[0].count("\n"), text)
     if page != RHCS and page.parent.name != "reference":
         yield from (f"{one} belongs in {get_page_name(RHCS)}" for one in _find_lines(text, _RHCS_TOOLS))
-    if page not in (UPGRADING, ERRORS):
-        yield from (
-            f"{one} belongs in {get_page_name(UPGRADING)}" for one in _find_lines(text, _OLD_RELEASES)
-        )
+    if page not in (UPGRADING, RELEASES, ERRORS):
+        yield from (f"{one} belongs in {get_page_name(RELEASES)}" for one in _find_lines(text, _OLD_RELEASES))
     yield from (f"{one} belongs in docs/dev" for one in _find_lines(text, _TEST_HISTORY))
 
 
@@ -82,7 +81,7 @@ def find_invalid_commands(page: Path, text: str) -> Iterator[str]:
         return
     for line, is_complete in _list_command_lines(_GENERATED.sub("", text)):
         for words in _split_commands(line):
-            if fault := check_command(words, is_complete=is_complete, needs_primary=page != UPGRADING):
+            if fault := check_command(words, is_complete=is_complete, needs_primary=page != RELEASES):
                 yield f"{line.strip()}: {fault}"
 
 

@@ -111,7 +111,7 @@ def test_site_builds_with_every_page_in_its_search_index(tmp_path: Path):
         (find_broken_links, "## A\n## A\n[a](#a)", "more than one"),
         (find_broken_links, "[a](../dev/architecture.md)", "not installed"),
         (find_misplaced_words, "Run `clusvcadm -d web`.", "rhcs.md"),
-        (find_misplaced_words, "An earlier release refuses it.", "upgrading.md"),
+        (find_misplaced_words, "An earlier release refuses it.", "releases.md"),
     ],
 )
 def test_rule_finds_a_violation(rule, text, violation):

@@ -24,7 +24,7 @@ def test_resources_are_edited_from_their_rows_by_those_who_may(tmp_path, grants,
 def test_readiness_names_what_a_node_lacks(tmp_path):
     nodes, services = (node("vapp1", 1), node("vapp2", 2)), (service("service:web", "started", "vapp1"),)
     visitor = Visitor(tmp_path, (change_status(cluster("votus", nodes, services), readiness=ROWS),), NOW_MS)
-    assert "vapp1 Ready runs here vapp2 Not ready /<b> is missing; install it" in shown(visitor.get(WEB))
+    assert "vapp1 Ready runs here vapp2 Not ready/<b> is missing; install it" in shown(visitor.get(WEB))
 
 
 def test_history_has_only_this_service_and_its_incidents(tmp_path):
@@ -40,7 +40,7 @@ def test_history_has_only_this_service_and_its_incidents(tmp_path):
 def test_history_of_the_cluster_lists_incidents_first(tmp_path):
     incidents, routine = shown(Visitor(tmp_path, ALL, NOW_MS).get(f"{ONE}/story")).split("Requests, changes")
     assert "vapp1 was fenced" in incidents
-    assert "clusvcadm -d mail" in routine
+    assert "version 2 to 3" in routine
 
 
 def test_search_matches_the_beginnings_of_words():
