@@ -175,7 +175,8 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast attribute set", RemoteForm(_CONFIG, "<name> <value> --node --cluster --transient", dry_run="-n")),
     ("standfast attribute delete", RemoteForm(_CONFIG, "<name> --node --cluster --transient", dry_run="-n")),
     ("standfast replica adopt", RemoteForm(
-        _CONFIG, "<server> --replicas --address --read-address --replication --health-port --name --data --yes --json",
+        _CONFIG,
+        "<server> --replicas --address --read-address --replication --requires --health-port --name --data --yes --json",
         dry_run="-n",
     )),
     ("standfast replica mirror", RemoteForm(

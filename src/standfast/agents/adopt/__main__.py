@@ -39,6 +39,7 @@ _LINE_CHARS_MAX = 1000
     Option("--replicas <nodes>", "Replicate PostgreSQL to these nodes, separated by commas"),
     Option("--read-address <address>", "With --replicas: a virtual IP for read-only clients"),
     Option("--replication <degrade|strict|async>", "With --replicas: the replication policy"),
+    Option("--requires <fencing|quorum>", "With --replicas: what a failover waits for"),
     Option("--health-port <port>", "With --replicas: the port of the HTTP health checks"),
     Option("-n, --dry-run", "With --replicas: show the plan and change nothing"),
     Option("--yes", "With --replicas: do not ask for confirmation"),
@@ -55,7 +56,16 @@ def main(args: Invocation) -> int:
         return dispatch_command(
             "standfast replica adopt", args.argv, args.out, args.err, args.environ, stdin=args.stdin
         )
-    for key in ("read_address", "replication", "health_port", "dry_run", "yes", "ssh_user", "pair"):
+    for key in (
+        "read_address",
+        "replication",
+        "requires",
+        "health_port",
+        "dry_run",
+        "yes",
+        "ssh_user",
+        "pair",
+    ):
         if args.values[key]:
             raise UsageError(f"--{key.replace('_', '-')} needs --replicas")
     if (args.server is None) == (args.check is None):

@@ -33,6 +33,10 @@ def _parse_address(text: str) -> str:
         "--replication <degrade|strict|async>",
         "The replication policy (default: strict if commits wait for a standby now, else degrade)",
     ),
+    Option(
+        "--requires <fencing|quorum>",
+        "What a failover waits for (default: fencing); quorum needs three nodes, but no fence device",
+    ),
     Option("--health-port <port>", "Answer the HTTP health checks of load balancers on this port"),
     Option("--name <name>", "The service's name (default: postgresql)", default="postgresql"),
     Option("--data <directory>", "The server's data directory, if several are running", default=""),
@@ -58,6 +62,7 @@ def _adopt_server(args: Invocation) -> int:
         address=args.address,
         read_address=args.read_address,
         replication=args.replication,
+        requires=args.requires,
         health_port=args.health_port,
     )
     return run_operation(args, operation)

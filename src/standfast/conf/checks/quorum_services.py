@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 
 from standfast.conf.checks.findings import Finding, SourcePosition, error
-from standfast.conf.model import ResourceElement, ResourceManager, Service, walk_resources
-from standfast.conf.policy_model import Constraint, Relation
+from standfast.conf.model import Cluster, ResourceElement, ResourceManager, Service, walk_resources
+from standfast.conf.policy_model import Constraint, Relation, ReplicationPolicy
 from standfast.ids import ServiceName
 
 # Agents in lower case. An OCF agent is listed without its provider.
@@ -20,11 +20,13 @@ _DANGERS = {
     **dict.fromkeys(_STORAGE_AGENTS.split(), "is storage, which two nodes could corrupt"),
     **dict.fromkeys(_GUEST_AGENTS.split(), "is a guest, which would corrupt its disks if it ran twice"),
 }
+_DATABASE_AGENT = "postgresql-replica"
 _USE_FENCING = "use requires=fencing, with a fence device or with: standfast fence watchdog enable"
 
 
-def check_quorum_services(rm: ResourceManager) -> Iterator[Finding]:
+def check_quorum_services(config: Cluster) -> Iterator[Finding]:
     """Yield an error for each service that has requires="quorum" although it needs fencing."""
+    rm = config.rm
     fenced = {service.name for service in rm.services if service.requires_fencing}
     for service in rm.services:
         if service.requires_fencing:
@@ -32,6 +34,13 @@ def check_quorum_services(rm: ResourceManager) -> Iterator[Finding]:
         spot = SourcePosition(service.element.line)
         if danger := describe_overlap_danger(service, rm):
             yield error(spot, "I470", f"{service.name} cannot have requires=quorum: {danger}; {_USE_FENCING}")
+        elif _is_replicated_database(service, rm) and (obstacle := _find_database_obstacle(service, config)):
+            cause, remedy = obstacle
+            yield error(
+                spot,
+                "I472",
+                f"{service.name} cannot fail over without fencing: {cause}; {remedy}, or {_USE_FENCING}",
+            )
         for other in sorted(fenced & list_required_services(service)):
             yield error(
                 spot,
@@ -43,9 +52,12 @@ def check_quorum_services(rm: ResourceManager) -> Iterator[Finding]:
 
 def describe_overlap_danger(service: Service, rm: ResourceManager) -> str:
     """Return why a service must never run on two nodes, or "" if nothing is known against it."""
-    if service.clone and service.clone.primaries:
+    is_database = _is_replicated_database(service, rm)
+    if service.clone and service.clone.primaries and not is_database:
         return "two primaries could accept conflicting writes"
     for element in _walk_with_references(service.element, rm):
+        if is_database and element.type.lower() == _DATABASE_AGENT:
+            continue
         if danger := _DANGERS.get(element.type.lower().rpartition(".")[2]):
             return f"its {element.type} resource {danger}"
     return ""
@@ -56,6 +68,38 @@ def list_required_services(service: Service) -> set[ServiceName]:
     rules = (rule for rule in service.rules if isinstance(rule, Constraint) and rule.required)
     names = {rule.service for rule in rules if rule.relation is not Relation.SEPARATE}
     return names | {service.depend} if service.depend else names
+
+
+def _is_replicated_database(service: Service, rm: ResourceManager) -> bool:
+    """Return whether a service is a replicated clone in which only PostgreSQL can have the primary role."""
+    types = [element.type.lower() for element in _walk_with_references(service.element, rm)]
+    is_replicated = service.clone is not None and service.clone.replication is not None
+    return is_replicated and _DATABASE_AGENT in types and not any(name.startswith("ocf.") for name in types)
+
+
+def _find_database_obstacle(service: Service, config: Cluster) -> tuple[str, str] | None:
+    """Return why an unreachable primary could still acknowledge commits, and the remedy; None if it could not."""
+    assert service.clone
+    assert service.clone.replication
+    messaging, votes = config.messaging, [node.votes for node in config.nodes if node.votes]
+    if service.clone.replication.policy is ReplicationPolicy.ASYNC:
+        return "with replication=async, commits do not wait for a secondary", "choose degrade or strict"
+    if messaging.voting_device is not None:
+        return (
+            "a quorum device does not store which copies have the data",
+            "replace it with a node, which needs no copy",
+        )
+    if len(votes) < 3:
+        return "that needs three nodes with a vote", "add a node, which needs no copy"
+    quorum = (config.expected_votes or sum(votes)) // 2 + 1
+    for setting, applies in (
+        ("auto_tie_breaker", messaging.auto_tie_breaker),
+        ("last_man_standing", messaging.last_man_standing),
+        ("expected_votes", 2 * quorum <= sum(votes)),
+    ):
+        if applies:
+            return f"{setting} allows quorum without a majority", "remove that setting"
+    return None
 
 
 def _walk_with_references(root: ResourceElement, rm: ResourceManager) -> Iterator[ResourceElement]:

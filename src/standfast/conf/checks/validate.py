@@ -76,7 +76,7 @@ def validate(
         *check_rule_spelling(root, cluster),
         *check_replication(root, cluster),
         *check_nfs_servers(cluster),
-        *check_quorum_services(cluster.rm),
+        *check_quorum_services(cluster),
         *check_resource_conflicts(cluster.rm, machine.disks),
     ):
         findings = _sort_and_deduplicate((*findings, *redact_findings(late, document)))

@@ -6,7 +6,7 @@ from standfast.conf.edit.constraint_edits import ConstraintSpec, add_constraint
 from standfast.conf.edit.endpoint_edits import add_tcp_endpoint
 from standfast.conf.edit.named_edits import Settings
 from standfast.conf.edit.resource_edits import ResourceSpec
-from standfast.conf.edit.service_edits import create_service
+from standfast.conf.edit.service_edits import create_service, list_services, set_service
 from standfast.conf.syntax.document import Document
 
 AGENT = "postgresql-replica"
@@ -37,10 +37,21 @@ def name_address_services(name: str, address: str | None, read_address: str | No
 
 def add_addresses(document: Document, name: str, address: str | None, read_address: str | None) -> Document:
     """Add a virtual IP that follows the primary and one that prefers a standby. Either may be empty."""
+    services = list_services(document)
+    requires = services[name].element.get("requires")
     for service, text in name_address_services(name, address, read_address).items():
-        document = create_service(document, service, {}, [ResourceSpec("ip", {"address": text})])
+        inherited = {"requires": requires} if requires and service not in services else {}
+        document = create_service(document, service, inherited, [ResourceSpec("ip", {"address": text})])
         for kind, settings in _RULES[service.removeprefix(f"{name}-")]:
             document = add_constraint(document, ConstraintSpec(service, kind, (name,), settings))
+    return document
+
+
+def set_requirement(document: Document, name: str, requires: str) -> Document:
+    """Set what a failover waits for, "fencing" or "quorum", on the database `name` and on its virtual IPs."""
+    for service in (name, *(f"{name}-{suffix}" for suffix in _RULES)):
+        if service in list_services(document):
+            document = set_service(document, service, {"requires": "" if requires == "fencing" else requires})
     return document
 
 

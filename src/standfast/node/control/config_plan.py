@@ -9,6 +9,7 @@ from standfast.cluster.forecast.planned_actions import Trees
 from standfast.cluster.forecast.redundancy import find_nodes_with_warning
 from standfast.cluster.forecast.request_forecast import forecast_request
 from standfast.cluster.state import ClusterState, ConfigRequest
+from standfast.conf.checks.quorum_services import list_required_services
 from standfast.conf.corosync.reload import describe_reloadable_changes
 from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.instances import get_configured_name, is_primary, list_instances
@@ -27,6 +28,7 @@ from standfast.wire.control.config_plan import Plan, ServicePlan
 from standfast.wire.gfs2_journals import list_journal_warnings
 from standfast.wire.health import Check
 from standfast.wire.protocol_versions import IN_PLACE_SINCE
+from standfast.wire.steps.postgresql_losses import describe_unfenced_failover
 
 # Resource types that run no program of their own.
 _PASSIVE_TYPES = frozenset({"service", "action", "endpoint", "hook", "ip", "lvs", "pointer", "route"})
@@ -57,11 +59,14 @@ def plan_config_update(
         else ()
     )
     messaging = _describe_corosync_changes(get_effective_config(state), cluster) if on_corosync else ()
+    databases = sorted(_collect_unfenced_databases(cluster) - _collect_unfenced_databases(state.config))
+    plan = replace(plan, refusals=(*plan.refusals, *_describe_drifted_primaries(state, databases)))
     needs = (
         *plan.needs,
         *dict.fromkeys(_list_new_findings(old, new)),
         *list_missing_journals(state, cluster),
         *_describe_overlap_risks(state.config, cluster),
+        *_describe_unfenced_databases(cluster, databases),
     )
     if messaging and find_nodes_with_warning(state, Check.KEY):
         needs += (
@@ -98,6 +103,37 @@ def _describe_overlap_risks(old: Cluster, new: Cluster) -> list[str]:
     return [
         f"{name} can run twice while its node is unreachable; if that is unsafe, use requires=fencing"
         for name in sorted(names)
+    ]
+
+
+def _collect_unfenced_databases(cluster: Cluster) -> set[ServiceName]:
+    return {
+        service.name
+        for service in cluster.rm.services
+        if not service.requires_fencing and service.clone and service.clone.replication
+    }
+
+
+def _describe_unfenced_databases(cluster: Cluster, databases: list[ServiceName]) -> Iterator[str]:
+    """Yield what the old primary of each database can still do, and which services do not follow its failover."""
+    for database in databases:
+        yield describe_unfenced_failover(database)
+        for service in cluster.rm.services:
+            if service.requires_fencing and database in list_required_services(service):
+                yield (
+                    f"{service.name} still waits for fencing; if it can safely run twice, run: "
+                    f"standfast service set {service.name.removeprefix('service:')} requires=quorum"
+                )
+
+
+def _describe_drifted_primaries(state: ClusterState, databases: list[ServiceName]) -> list[str]:
+    """Return a refusal for each of these databases whose primary can acknowledge commits without its secondaries."""
+    return [
+        f"{database} cannot fail over without fencing: {reported.report.problem}"
+        for database in databases
+        if database in state.replicas
+        for reported in state.replicas[database].reports.values()
+        if reported.report.has_drifted
     ]
 
 

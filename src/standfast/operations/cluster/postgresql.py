@@ -30,7 +30,11 @@ from standfast.operations.daemon_client import ANSWER_S_MAX
 from standfast.wire.control.config import GetPlan
 from standfast.wire.control.config_plan import Plan
 from standfast.wire.protocol_versions import ENDPOINTS_SINCE, IN_PLACE_SINCE
-from standfast.wire.steps.postgresql_losses import add_losses, describe_unlogged_loss
+from standfast.wire.steps.postgresql_losses import (
+    add_losses,
+    describe_unfenced_failover,
+    describe_unlogged_loss,
+)
 from standfast.wire.steps.postgresql_steps import (
     CheckPostgresqlTarget,
     InspectPostgresql,
@@ -65,6 +69,7 @@ class AdoptPostgresql(Struct, frozen=True, kw_only=True):
     address: str | None = None
     read_address: str | None = None
     replication: str | None = None
+    requires: str | None = None  # "fencing" or "quorum"
     health_port: str | None = None
 
     def plan(self, context: ClusterContext) -> AdoptionPlan:
@@ -251,6 +256,8 @@ def _plan_update(context: ClusterContext, request: AdoptPostgresql, nodes: tuple
         and not any(one.element.get("health_port") == request.health_port for one in resources)
     ):
         changes += ("restart PostgreSQL on each node in turn, which interrupts its clients",)
+    if changes and request.requires == "quorum":
+        changes += (describe_unfenced_failover(request.name),)
     is_strict = request.replication == "strict"
     return AdoptionPlan(
         summary="", changes=changes, diff=change.diff, nodes=nodes, edit=edit, is_strict_later=is_strict
@@ -300,6 +307,7 @@ def _describe_plan(
             "strict": "replicate synchronously; without a standby, writes block",
             "async": "replicate asynchronously; a failover can lose acknowledged writes",
         }[request.replication or "degrade"],
+        *([describe_unfenced_failover(request.name)] if request.requires == "quorum" else []),
     )
 
 
@@ -319,9 +327,11 @@ def _add_clone(
 
 
 def _apply_options(request: AdoptPostgresql, document: Document) -> Document:
-    """Add the virtual IPs, the health port, and any policy other than strict to an existing clone."""
+    """Add the virtual IPs, the health port, `requires`, and any policy other than strict to an existing clone."""
     if request.replication in {"degrade", "async"}:
         document = clone_service(document, request.name, {"replication": request.replication})
+    if request.requires:
+        document = postgresql_edits.set_requirement(document, request.name, request.requires)
     if request.health_port:
         resources = list_resources(list_services(document)[request.name])
         server = next(one for one in resources if one.element.name == postgresql_edits.AGENT)

@@ -37,6 +37,15 @@ def describe_setback(subscriptions: str) -> list[str]:
     return [f"set back the subscriptions {subscriptions}, {cause}"] if subscriptions else []
 
 
+def describe_unfenced_failover(service: str) -> str:
+    """Return the plan line for a database that begins to fail over without fencing."""
+    return (
+        f"{service} fails over without fencing: until an unreachable primary has stopped, it can answer reads with old "
+        "data, feed logical consumers, and accept writes that are then lost (synchronous_commit off or local, "
+        "a canceled commit wait, unlogged tables)"
+    )
+
+
 def add_losses(consequence: str, tables: str, subscriptions: str = "") -> str:
     """Return what a plan needs consent for, including its losses."""
     losses = (tables and "empties unlogged tables", subscriptions and "makes subscriptions miss changes")

@@ -24,6 +24,7 @@ _POLICIES = {
     "strict": "Strict: always synchronous",
     "async": "Asynchronous",
 }
+_REQUIREMENTS = {"": "Fencing", "quorum": "Quorum: three nodes, and no fence device"}
 _ACCESS_NOTE = "The first node needs root access to the others, through ssh or a pairing."
 _DISK_HINT = "/dev/disk/by-id/…"
 
@@ -117,7 +118,9 @@ def _build_mirror_action(values: Values, nodes: Mapping[str, str]) -> Action:
 
 
 def _build_postgresql_action(values: Values, nodes: Mapping[str, str]) -> Action:
-    options = _format_options(values, "replicas", "address", "read-address", "replication", "health-port")
+    options = _format_options(
+        values, "replicas", "address", "read-address", "replication", "requires", "health-port"
+    )
     return _build_action(
         "adopt",
         "Replicate PostgreSQL",
@@ -142,6 +145,7 @@ def _build_postgresql_action(values: Values, nodes: Mapping[str, str]) -> Action
             ActionField(name="address", label="Virtual IP of the primary"),
             ActionField(name="read-address", label="Virtual IP for read-only clients"),
             ActionField(name="replication", label="Replication policy", choices=_POLICIES),
+            ActionField(name="requires", label="Failover requires", choices=_REQUIREMENTS),
             ActionField(
                 name="health-port", label="Port for the health checks of load balancers", hint="8008"
             ),
