@@ -1,4 +1,4 @@
-"""Parses the schedule and time zone of a cron resource, for its agent and `standfast check`. Source:
+"""Parses the schedule and time zone of a cron resource, for its agent and `standfast config check`. Source:
 crontab(5).
 """
 

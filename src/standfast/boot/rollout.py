@@ -1,4 +1,4 @@
-"""Reboots nodes into a new image with the cluster's `standfast rollout`, and verifies the image that each one boots.
+"""Reboots nodes into a new image with the cluster's `standfast cluster rollout`, and verifies the image that each one boots.
 
 Each node gets a rollout of its own, so that a wrong image is noticed before the next node goes down.
 """

@@ -1,4 +1,4 @@
-"""Runs subcommands such as standfast up, whose daemon code commands must not import."""
+"""Runs subcommands such as standfast node start, whose daemon code commands must not import."""
 
 import json
 import subprocess

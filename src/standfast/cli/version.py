@@ -1,4 +1,4 @@
-"""Version output for -V and `standfast version`."""
+"""Version output for -V and `standfast cluster version`."""
 
 from collections.abc import Iterator
 from importlib import metadata

@@ -1,4 +1,4 @@
-"""Gives the nodes of a lab Debian's PostgreSQL, ready for `standfast adopt postgresql --replicas`.
+"""Gives the nodes of a lab Debian's PostgreSQL, ready for `standfast service adopt postgresql --replicas`.
 
 The programs are the host's. The configuration, data and logs are private to each node.
 """

@@ -1,7 +1,7 @@
 """The consoles that this node trusts: one file each, named after the fingerprint of the console's
 certificate.
 
-`standfast pair --remove` deletes a file, which also revokes that console's open connections.
+`standfast node pair --remove` deletes a file, which also revokes that console's open connections.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""standfast pair: prints a pairing code for a console, and lists or removes paired consoles."""
+"""standfast node pair: prints a pairing code for a console, and lists or removes paired consoles."""
 
 import os
 import sys

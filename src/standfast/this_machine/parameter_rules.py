@@ -1,4 +1,4 @@
-"""Validates the parameters of built-in resource agents, for the agents themselves and for `standfast check`.
+"""Validates the parameters of built-in resource agents, for the agents themselves and for `standfast config check`.
 
 A rule judges parameter text only, given this machine's signal names and time zones. Whether a file, device or user exists
 is left to the agent. The daemon does not apply the rules when it loads a configuration, so a stored one always loads.

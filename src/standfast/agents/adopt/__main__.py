@@ -1,4 +1,4 @@
-"""standfast adopt: proposes a cluster service for a server that runs on this machine."""
+"""standfast service adopt: proposes a cluster service for a server that runs on this machine."""
 
 import os
 import re

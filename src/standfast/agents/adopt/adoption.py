@@ -1,6 +1,6 @@
-"""The result of `standfast adopt`: the service, the migration steps and the requirements for other nodes. Pure.
+"""The result of `standfast service adopt`: the service, the migration steps and the requirements for other nodes. Pure.
 
-It is passed as JSON from the server's machine to `standfast adopt --check` on the other nodes.
+It is passed as JSON from the server's machine to `standfast service adopt --check` on the other nodes.
 """
 
 import shlex

@@ -1,4 +1,4 @@
-"""standfast adopt --check: reports what this node lacks to run a server that was inspected on another node."""
+"""standfast service adopt --check: reports what this node lacks to run a server that was inspected on another node."""
 
 import shlex
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""standfast plan and standfast apply: preview the effects of a new cluster.conf, and activate it as previewed."""
+"""standfast config plan and apply: preview the effects of a new cluster.conf, and activate it as previewed."""
 
 from collections.abc import Collection
 from functools import partial
@@ -39,7 +39,7 @@ _AUTO_VERSION = Option(
 
 
 @Command(
-    "standfast plan",
+    "standfast config plan",
     NEW_FILE,
     JSON,
     VERBOSE,
@@ -48,7 +48,7 @@ _AUTO_VERSION = Option(
     getopt=True,
 )
 @Command(
-    "standfast apply",
+    "standfast config apply",
     NEW_FILE,
     Option(
         "--plan <id>", 'Apply a plan that "standfast config plan" printed, without asking for confirmation'

@@ -40,7 +40,7 @@ _LINK_SETTINGS = Argument(
     "<setting>...", "NODE=ADDRESS, port=NUMBER, or a setting such as knet_link_priority=10"
 )
 
-Command("standfast link")
+Command("standfast cluster link")
 
 
 @Command(
@@ -74,7 +74,7 @@ def _print_settings(args: Invocation, *_: object) -> int:
 
 
 @Command(
-    "standfast link add",
+    "standfast cluster link add",
     _LINK_SETTINGS,
     *EDIT_OPTIONS,
     description="Every node needs an address. The default UDP port is the cluster's port plus the link number.\n\n"
@@ -85,18 +85,18 @@ def _add_link(args: Invocation) -> int:
     return run_edit(args, lambda conf: link_edits.add_link(conf, settings))
 
 
-@Command("standfast link set", _LINK, _LINK_SETTINGS, *EDIT_OPTIONS)
+@Command("standfast cluster link set", _LINK, _LINK_SETTINGS, *EDIT_OPTIONS)
 def _set_link(args: Invocation) -> int:
     settings = parse_settings(args, args.setting, has_free_keys=True)
     return run_edit(args, lambda conf: link_edits.set_link(conf, args.number, settings))
 
 
-@Command("standfast link remove", _LINK, *EDIT_OPTIONS)
+@Command("standfast cluster link remove", _LINK, *EDIT_OPTIONS)
 def _remove_link(args: Invocation) -> int:
     return run_removal(args, lambda conf: link_edits.remove_link(conf, args.number))
 
 
-@Command("standfast link list", *LIST_OPTIONS)
+@Command("standfast cluster link list", *LIST_OPTIONS)
 def _list_links(args: Invocation) -> int:
     conf, data, rows = read_config(args), [], []
     for number, addresses in enumerate(link_edits.list_links(conf)):

@@ -1,4 +1,4 @@
-"""standfast constraint and standfast domain: control where services run and in which order they start."""
+"""standfast constraint and standfast constraint domain: control where services run and in which order they start."""
 
 from collections.abc import Iterator
 
@@ -50,7 +50,10 @@ _DOMAIN = (
 )
 
 Command("standfast constraint")
-Command("standfast domain", description="Assign a domain with: standfast service set SERVICE domain=NAME")
+Command(
+    "standfast constraint domain",
+    description="Assign a domain with: standfast service set SERVICE domain=NAME",
+)
 
 
 @Command("standfast constraint add", *_CONSTRAINT, description=_EXAMPLES)
@@ -105,20 +108,20 @@ def _fetch_bans(args: Invocation) -> Iterator[constraint_edits.ConstraintSpec]:
         yield constraint_edits.ConstraintSpec(name, "ban", (ban.node,), settings)
 
 
-@Command("standfast domain add", *_DOMAIN)
-@Command("standfast domain set", *_DOMAIN)
+@Command("standfast constraint domain add", *_DOMAIN)
+@Command("standfast constraint domain set", *_DOMAIN)
 def _edit_domain(args: Invocation) -> int:
     nodes, settings = split_names_and_settings(args, args.node)
     edit = domain_edits.add_domain if args.subcommand == "add" else domain_edits.set_domain
     return run_edit(args, lambda conf: edit(conf, args.domain, nodes, settings))
 
 
-@Command("standfast domain remove", Argument("<domain>"), *EDIT_OPTIONS)
+@Command("standfast constraint domain remove", Argument("<domain>"), *EDIT_OPTIONS)
 def _remove_domain(args: Invocation) -> int:
     return run_removal(args, lambda conf: domain_edits.remove_domain(conf, args.domain))
 
 
-@Command("standfast domain list", *LIST_OPTIONS)
+@Command("standfast constraint domain list", *LIST_OPTIONS)
 def _list_domains(args: Invocation) -> int:
     data, rows = [], []
     for domain in domain_edits.list_domains(read_config(args)):

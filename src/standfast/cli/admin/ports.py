@@ -1,4 +1,4 @@
-"""standfast ports: prints the ports that a cluster needs, as a table or as firewall rules."""
+"""standfast cluster ports: prints the ports that a cluster needs, as a table or as firewall rules."""
 
 import subprocess
 from collections.abc import Sequence

@@ -12,7 +12,7 @@ from standfast.wire.control.maintenance import (
 )
 
 Command(
-    "standfast maintenance",
+    "standfast cluster maintenance",
     DRY_RUN,
     YES,
     JSON,
@@ -32,7 +32,7 @@ class MaintenanceResult(Struct, frozen=True, kw_only=True):
     wait: WaitOutcome | None = None
 
 
-@Command("standfast maintenance on")
+@Command("standfast cluster maintenance on")
 def _turn_on(args: Invocation) -> int:
     context, operation = CommandRun(args).context, EnterMaintenance()
     changed = operation.plan(context)
@@ -51,7 +51,7 @@ def _turn_on(args: Invocation) -> int:
 
 
 @Command(
-    "standfast maintenance off",
+    "standfast cluster maintenance off",
     Option("--force", "Fence absent nodes, stop duplicates of a service, and abandon an unfinished change"),
     *WAIT_OPTIONS,
     description="Probes every service on every node, shows the differences and what the cluster will do, and asks for "

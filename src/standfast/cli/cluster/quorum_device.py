@@ -15,9 +15,9 @@ from standfast.operations.config.change import Edit
 
 _SETTINGS = ("port", "algorithm", "tls", "tie_breaker")
 
-Command("standfast quorum")
+Command("standfast cluster quorum")
 Command(
-    "standfast quorum device",
+    "standfast cluster quorum device",
     *CHANGE_OPTIONS,
     *ACCESS_OPTIONS,
     description="corosync is restarted on all nodes in maintenance mode, and the services keep running. "
@@ -26,7 +26,7 @@ Command(
 
 
 @Command(
-    "standfast quorum device add",
+    "standfast cluster quorum device add",
     Argument(
         "<host>", "A machine outside the cluster with the package corosync-qnetd", convert=parse_node_name
     ),
@@ -48,7 +48,7 @@ def _add_device(args: Invocation) -> int:
     return _change_device(args, lambda old: add_quorum_device(old, attributes))
 
 
-@Command("standfast quorum device remove")
+@Command("standfast cluster quorum device remove")
 def _remove_device(args: Invocation) -> int:
     return _change_device(args, remove_quorum_device)
 

@@ -1,4 +1,4 @@
-"""standfast check: validates a cluster.conf and prints the location and remedy of each problem."""
+"""standfast config check: validates a cluster.conf and prints the location and remedy of each problem."""
 
 from collections.abc import Iterator
 

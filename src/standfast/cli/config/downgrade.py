@@ -1,4 +1,4 @@
-"""standfast version --back-to: checks whether this node can be downgraded. Packages run it beforehand."""
+"""standfast cluster version --back-to: checks whether this node can be downgraded. Packages run it beforehand."""
 
 import re
 from collections.abc import Iterator

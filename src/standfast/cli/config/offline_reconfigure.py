@@ -1,4 +1,4 @@
-"""standfast reconfigure: stops the whole cluster to apply changes that corosync cannot apply at run time.
+"""standfast config apply --full-stop: stops the whole cluster to apply changes that corosync cannot apply at run time.
 
 Examples are changing between two and three nodes, and changing the key, port or name. With RHCS these steps had to
 be done manually and in order on each node ("Adding and removing cluster nodes").

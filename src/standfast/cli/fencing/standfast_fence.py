@@ -1,4 +1,4 @@
-"""standfast fence (history, device check and drill), and the daemon queries of standfast why-fenced."""
+"""standfast fence (history, device check and drill), and the daemon queries of standfast why --node."""
 
 from collections.abc import Callable
 from typing import TextIO

@@ -1,4 +1,4 @@
-"""standfast history: lists recent decisions and events, oldest first, including those that this node missed."""
+"""standfast report --events: lists recent decisions and events, oldest first, including those that this node missed."""
 
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""standfast why-fenced: shows why a node was fenced, which nodes were reachable, each attempt, and the timing."""
+"""standfast why --node: shows why a node was fenced, which nodes were reachable, each attempt, and the timing."""
 
 from collections.abc import Sequence
 from typing import TypeVar

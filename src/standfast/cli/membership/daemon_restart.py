@@ -1,4 +1,4 @@
-"""standfast daemon restart: restarts the local daemon, for example after an upgrade, while services keep running."""
+"""standfast node restart-daemon: restarts the local daemon, for example after an upgrade, while services keep running."""
 
 from collections.abc import Callable
 from typing import TextIO

@@ -1,4 +1,4 @@
-"""standfast reboot: reboots this machine gracefully, so that its services move first. Used by consoles."""
+"""standfast node reboot: reboots this machine gracefully, so that its services move first. Used by consoles."""
 
 from collections.abc import Mapping
 from contextlib import suppress

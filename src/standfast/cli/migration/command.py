@@ -32,11 +32,11 @@ class FindingJsonRow(Struct, frozen=True, kw_only=True):
     affects_placement: bool
 
 
-Command("standfast import")
+Command("standfast cluster import")
 
 
 @Command(
-    "standfast import pacemaker",
+    "standfast cluster import pacemaker",
     Argument(
         "[<cib>]", "The output of cibadmin --query, or - for standard input (default: the running cluster)"
     ),

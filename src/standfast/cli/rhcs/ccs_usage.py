@@ -22,8 +22,8 @@ OTHER_VERBS = {
     "stop": "[--nodisable]",
 }
 UNSUPPORTED_VERBS = {
-    "startall": "run 'standfast up' on every node",
-    "stopall": "run 'standfast down' on every node",
+    "startall": "run 'standfast node start' on every node",
+    "stopall": "run 'standfast node stop' on every node",
     "exp": "edit the file",
     "exprm": "edit the file",
 }
@@ -38,8 +38,8 @@ _VERB_HELP = {
     "getversion": "Print the configuration version",
     "setversion": "Set the configuration version",
     "incversion": "Increment the configuration version",
-    "start": 'Start this node, as "standfast up" does',
-    "stop": 'Stop this node, as "standfast down" does',
+    "start": 'Start this node, as "standfast node start" does',
+    "stop": 'Stop this node, as "standfast node stop" does',
     "lsnodes": "List the nodes",
     "addnode": "Add a node",
     "rmnode": "Remove a node",

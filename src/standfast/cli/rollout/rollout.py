@@ -1,4 +1,4 @@
-"""standfast rollout: a rolling upgrade or reboot, one node at a time, while services run on the other nodes.
+"""standfast cluster rollout: a rolling upgrade or reboot, one node at a time, while services run on the other nodes.
 
 The cluster performs the rollout. This command only starts it and shows its progress. See docs/operate/maintenance.md.
 """

@@ -1,4 +1,4 @@
-"""standfast attribute: lists, reads, sets and deletes node attributes."""
+"""standfast node attribute: lists, reads, sets and deletes node attributes."""
 
 import shlex
 

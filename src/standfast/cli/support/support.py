@@ -1,4 +1,4 @@
-"""standfast support: creates a support bundle with passwords redacted."""
+"""standfast report --bundle: creates a support bundle with passwords redacted."""
 
 import os
 import re

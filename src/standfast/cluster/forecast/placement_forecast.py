@@ -1,6 +1,6 @@
 """Predicts by a dry run where each service of a cluster.conf would run with a given set of online nodes.
 
-No running cluster is contacted. `standfast place` shows the result.
+No running cluster is contacted. `standfast forecast --file` shows the result.
 """
 
 from collections.abc import Collection, Iterable, Mapping

@@ -1,4 +1,4 @@
-"""The replicated state of `standfast rollout`. At most one rollout exists, and it processes one node at a time.
+"""The replicated state of `standfast cluster rollout`. At most one rollout exists, and it processes one node at a time.
 
 Part of `apply`. Source: docs/dev/decisions/rollouts.md.
 """

@@ -1,4 +1,4 @@
-"""Validates an edit by finding the errors that `standfast check` reports for the new file but not the old one.
+"""Validates an edit by finding the errors that `standfast config check` reports for the new file but not the old one.
 
 Pure.
 """

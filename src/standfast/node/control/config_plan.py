@@ -1,4 +1,4 @@
-"""`standfast plan`: predicts the effect of a new cluster.conf on the running cluster."""
+"""`standfast config plan`: predicts the effect of a new cluster.conf on the running cluster."""
 
 from collections.abc import Callable, Iterator, Mapping
 

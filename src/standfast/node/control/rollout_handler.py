@@ -1,4 +1,4 @@
-"""Handles `standfast rollout` calls. Each change is sent to the log and answered once it is delivered."""
+"""Handles `standfast cluster rollout` calls. Each change is sent to the log and answered once it is delivered."""
 
 import asyncio
 from collections.abc import Callable

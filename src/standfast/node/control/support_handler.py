@@ -1,4 +1,4 @@
-"""Collects diagnostics for `standfast support` from all other nodes through the cluster's log."""
+"""Collects diagnostics for `standfast report --bundle` from all other nodes through the cluster's log."""
 
 import asyncio
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""Answers another node's `standfast support` request: a subprocess collects diagnostics, which are sent in chunks.
+"""Answers another node's `standfast report --bundle` request: a subprocess collects diagnostics, which are sent in chunks.
 
 Each chunk is sent only after the previous one has been delivered, so that other log traffic is not delayed.
 """

@@ -1,4 +1,4 @@
-"""standfast keygen: creates the cluster key. All nodes share the key, and anyone who has it can join the cluster.
+"""standfast cluster keygen: creates the cluster key. All nodes share the key, and anyone who has it can join the cluster.
 
 Source: corosync-keygen(8).
 """

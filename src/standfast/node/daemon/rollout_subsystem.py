@@ -1,4 +1,4 @@
-"""The daemon's side of `standfast rollout`: starts the worker process for this node and enforces timeouts.
+"""The daemon's side of `standfast cluster rollout`: starts the worker process for this node and enforces timeouts.
 
 The rollout's command may restart the daemon, so the worker outlives it. The next daemon's worker waits for the previous
 worker to exit.

@@ -1,4 +1,4 @@
-"""The daemon's side of `standfast support`: requests diagnostics from other nodes and answers their requests."""
+"""The daemon's side of `standfast report --bundle`: requests diagnostics from other nodes and answers their requests."""
 
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import EntryDelivered, Event

@@ -1,4 +1,4 @@
-"""standfast fence test: queries the fence devices of a cluster.conf from this machine, without a daemon."""
+"""standfast fence check --file: queries the fence devices of a cluster.conf from this machine, without a daemon."""
 
 import asyncio
 from collections.abc import Sequence
@@ -21,7 +21,7 @@ _LINE_CHARS_MAX = 1000
 
 
 @Command(
-    "standfast fence test",
+    "standfast fence check --file",
     Argument("<file>", "A cluster.conf, which need not be active"),
     Option("--node <node>", "Test only this node's devices", default=""),
     Option("--device <device>", "Test only this device", default=""),

@@ -1,4 +1,4 @@
-"""standfast place: shows where each service of a cluster.conf would run, and why, without contacting a cluster."""
+"""standfast forecast --file: shows where each service of a cluster.conf would run, and why, without contacting a cluster."""
 
 import sys
 from collections.abc import Collection, Iterator, Mapping, Sequence

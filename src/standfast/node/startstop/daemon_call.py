@@ -1,4 +1,4 @@
-"""Finds the daemon's process and calls its control socket, for `standfast up` and `standfast down`."""
+"""Finds the daemon's process and calls its control socket, for `standfast node start` and `standfast node stop`."""
 
 import os
 import socket

@@ -1,4 +1,4 @@
-"""standfast down: gracefully stops this node's services, the daemon and corosync."""
+"""standfast node stop: gracefully stops this node's services, the daemon and corosync."""
 
 import shlex
 import shutil

@@ -1,4 +1,4 @@
-"""standfast up: starts corosync and the daemon, and waits until this node has joined the cluster.
+"""standfast node start: starts corosync and the daemon, and waits until this node has joined the cluster.
 
 It is equivalent to `service cman start` followed by `service rgmanager start`.
 """

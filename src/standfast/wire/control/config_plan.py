@@ -1,4 +1,4 @@
-"""The predicted effects of a new cluster.conf on a running cluster, as shown by `standfast plan`."""
+"""The predicted effects of a new cluster.conf on a running cluster, as shown by `standfast config plan`."""
 
 from msgspec import Struct
 

@@ -1,4 +1,4 @@
-"""Control socket records and replicated state for `standfast rollout`, which works on one node at a time.
+"""Control socket records and replicated state for `standfast cluster rollout`, which works on one node at a time.
 
 In JSON it is a "tour", since the log of release 0.1.0 has "rollout" for the distribution of a new cluster.conf.
 """

@@ -1,4 +1,4 @@
-"""The commands with which a console or a boot server starts and follows `standfast rollout --reboot` on a node."""
+"""The commands with which a console or a boot server starts and follows `standfast cluster rollout --reboot` on a node."""
 
 from collections.abc import Collection, Iterable
 from contextlib import suppress

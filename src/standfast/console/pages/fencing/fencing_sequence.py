@@ -1,4 +1,4 @@
-"""The steps of a node's last fencing, from `standfast why-fenced --json`.
+"""The steps of a node's last fencing, from `standfast why --node --json`.
 
 Pure.
 """
