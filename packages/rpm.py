@@ -51,7 +51,7 @@ cp -a {folder}/. %{{buildroot}}/
 
 %changelog
 * {day} {maintainer} - {version}-{release}
-- See /usr/share/doc/standfast/CHANGELOG.md.
+- See CHANGELOG.md in /usr/share/doc/standfast.
 """
 
 
