@@ -158,6 +158,14 @@ class CopySet:
         """Return the started copies that their own endpoints do not confirm, or that lack a role meant for them."""
         return [r for r in among if r.name in self.context.unserving_copies or self._find_vacant_role(r)]
 
+    def list_broken_copies(self) -> list[ServiceRecord]:
+        """Return the copies that are down because their recovery has failed, unless spares have replaced them."""
+        down = (r for r in self.records if r.owner is None and r.pinned_to in self.context.placement.online)
+        broken = [
+            r for r in down if r.retry_at_ms or r.state is ServiceState.FAILED or r.is_disabled_by_failure
+        ]
+        return broken if len(self.started) < self.clone.copies else []
+
     def list_lagging_standbys(self, among: Iterable[ServiceRecord]) -> list[ServiceRecord]:
         """Return the started copies of a replicated clone that have not caught up with a running primary."""
         if not any(primary.state is ServiceState.STARTED for primary in self.primaries):

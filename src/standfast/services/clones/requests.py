@@ -264,6 +264,10 @@ def _restart_next_copy(request: ServiceRequest, copies: CopySet, decide: Decide)
         (r for r in copies.started if r.name not in done),
         key=lambda copy: (not copy.may_change, copy.frozen or not copies.describe_stall(copy)),
     )
+    if broken := next((copy for copy in copies.list_broken_copies() if copy.name in done), None):
+        effect = "; the remaining copies were not restarted" if remaining else ""
+        text = f"it failed after its restart: {broken.because}{effect}"
+        return answer_request(request, Code.FAIL, _attribute(broken.name, text))
     restarted = [copy for copy in copies.started if copy.name in done]
     if lagging := copies.list_unserving_copies(restarted) + copies.list_lagging_standbys(
         restarted if remaining else ()

@@ -135,4 +135,8 @@ def _find_failed_copy(copies: CopySet) -> ServiceRecord | None:
     """Return a copy that has failed with the current definition, unless a spare has replaced it."""
     if len(copies.started) >= copies.clone.copies:
         return None
-    return next((copy for copy in copies.records if copy.failed_change == copy.definition), None)
+    failed = [copy for copy in copies.records if copy.failed_change == copy.definition]
+    # A database may fail only when it is promoted or replicates, which is after its turn has ended.
+    if copies.primaries and not copies.clone.replication and any(r.change_interrupts for r in copies.started):
+        failed += (copy for copy in copies.list_broken_copies() if copy.running_definition == copy.definition)
+    return next(iter(failed), None)
