@@ -75,6 +75,7 @@ def open_example(name: str) -> Iterator[OcfCluster]:
                 f"mariadb < {setup}",
                 "wait",
                 f"echo {shlex.quote(settings + SMALL_FILES)} > /etc/mysql/mariadb.conf.d/70-cluster.cnf",
+                f"echo {shlex.quote(read_example('mariadb-check'))} | install /dev/stdin /etc/mysql/check-replica",
             )
         cluster.start()
         yield cluster
@@ -116,6 +117,37 @@ def test_mariadb_keeps_its_data_through_switchover_node_loss_and_cold_start() ->
         last = client.write_and_verify(NODES)
         assert last != "node1"
         assert {node for node in NODES if client.query(node, "SELECT @@read_only") == "0"} == {last}
+
+
+def test_mariadb_loses_no_write_to_a_lock_or_to_a_shutdown_without_replication() -> None:
+    with open_example("mariadb") as cluster:
+        client = Client(cluster)
+        first = client.write_and_verify(NODES)
+
+        def hold_lock(node: str, statement: str) -> None:
+            cluster.run(node, f"setsid -f mariadb -e '{statement}; DO SLEEP(900)' >/dev/null 2>&1")
+            cluster.wait_for(lambda: "DO SLEEP" in cluster.run(node, "mariadb-admin processlist"), "the lock")
+
+        hold_lock(first, "LOCK TABLES app.entries WRITE")
+        cluster.run(first, f"standfast node standby {first}")
+        second = client.write_and_verify(NODES - {first})
+        cluster.run(first, f"standfast node unstandby {first}")
+        client.write_and_verify(NODES)
+
+        (third,) = NODES - {first, second}
+        cluster.run(first, "mariadb -e 'STOP SLAVE SQL_THREAD'")
+        hold_lock(third, "FLUSH TABLES WITH READ LOCK")
+        assert client.insert_row() == second
+        assert "may lose writes" in cluster.run(first, f"! standfast node standby {second} 2>&1")
+        cluster.run(second, "standfast down")
+        cluster.wait_for(
+            lambda: "master-sql" in cluster.run(first, "standfast attribute list"), "an election"
+        )
+        assert "may lack writes" in cluster.run(first, "standfast why primary:db")
+        cluster.run(third, "mariadb -e 'KILL USER root' || true")
+        cluster.start(second)
+        assert cluster.wait_for(client.insert_row, "a write") == second
+        client.write_and_verify(NODES)
 
 
 def test_galera_keeps_its_data_through_switchover_node_loss_and_cold_start() -> None:

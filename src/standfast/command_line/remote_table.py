@@ -73,7 +73,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast link list", RemoteForm(_VIEW, "--json")),
     ("standfast boot status", RemoteForm(_VIEW, "--json")),
 
-    ("clusvcadm", RemoteForm(_SERVICE, "-d -e -F -r -R -M -s -Z -U -c -m -q -v --json", dry_run="--plan")),
+    ("clusvcadm", RemoteForm(_SERVICE, "-d -e -F -r -R -M -s -Z -U -c -m -q -v --force --json", dry_run="--plan")),
     ("clusvcadm", RemoteForm(_SERVICE, "-l -u -S -q --json")),
     # A script may print secrets that cluster.conf does not name.
     ("standfast history", RemoteForm(_SERVICE, "-n --json", requires="--output")),

@@ -94,6 +94,7 @@ RhcsCommand("clusvcadm", "<operation> [-m <member>] [-q] [--plan] [--json]", {
     "-S": "Show whether the services are locked",
     "-m, -n <member>": "The target member",
     "-q": "Print errors only",
+    "--force": "Proceed even if writes may be lost, or a start would fail",
     "--plan": "Show the effect on this and other services, and change nothing",
     **_JSON, "-v": _VERSION, **_HELP,
 })

@@ -55,12 +55,19 @@ def check_departure(ask: _Ask, status: Status) -> None:
 
 
 def check_config_plan(ask: _Ask, plan: Plan) -> None:
-    """Raise StandfastError if a change of the configuration would move a primary to a stale copy.
+    """Raise StandfastError if a change of the configuration would move a primary to a stale copy."""
+    moves = list_config_switchovers(plan)
+    if moves and isinstance(status := ask(GetStatus(), timeout_s=CALL_S_MAX), Status):
+        refuse_stale_successors(ask, status, moves)
+
+
+def list_config_switchovers(plan: Plan) -> list[Move]:
+    """Return the moves of primaries that a change of the configuration causes.
 
     A successor that is itself changed is exempt: the change may be its repair, and a rolling change awaits its check.
     """
     changed = {step.service for step in plan.services}
-    moves = [
+    return [
         Move(service=name, source=step.before, target=step.after)
         for step in plan.services
         if is_primary(name := ServiceName(step.service))
@@ -68,8 +75,6 @@ def check_config_plan(ask: _Ask, plan: Plan) -> None:
         and step.after not in ("", step.before)
         if make_copy_name(get_configured_name(name), step.after) not in changed
     ]
-    if moves and isinstance(status := ask(GetStatus(), timeout_s=CALL_S_MAX), Status):
-        refuse_stale_successors(ask, status, moves)
 
 
 def iter_switchover_risks(ask: _Ask, status: Status, moves: Iterable[Move]) -> Iterator[str]:

@@ -35,6 +35,7 @@ class EndpointResults(Struct, frozen=True):
     generation: int
     definition: int
     by_name: dict[str, EndpointResult]
+    demotion: int = 0  # the generation of the stopping role for which the replication checks were repeated
 
 
 class EndpointCondition(StrEnum):

@@ -78,3 +78,24 @@ def test_redis_keeps_its_data_through_switchover_node_loss_and_cold_start():
         cluster.wait_for(
             lambda: query(cluster, lost, "exists start switchover failover last") == "4", "all data"
         )
+
+        # A shutdown cannot be refused, and here it comes before any periodic check has noticed the break.
+        for node in nodes - {last}:
+            assert query(cluster, node, f"replicaof {last} 1") == "OK"
+        assert query(cluster, VIRTUAL_IP, "set unreplicated 1") == "OK"
+        cluster.run(last, "standfast down")
+        assert "may lack writes" in cluster.run(lost, "standfast why primary:db")
+        cluster.start(last)
+        assert write_and_replicate(cluster, "returned", nodes) == last
+        assert query(cluster, lost, "get unreplicated") == "1"
+
+        assert query(cluster, lost, f"replicaof {last} 1") == "OK"
+        cluster.run(last, f"clusvcadm -r db -m {lost} --force")
+        assert write_and_replicate(cluster, "forced", nodes) == lost
+
+        for node in nodes - {lost}:
+            assert query(cluster, node, f"replicaof {lost} 1") == "OK"
+        cluster.run(lost, "standfast down")
+        cluster.run(last, f"! standfast service move db {last}")
+        cluster.run(last, f"standfast service move db {last} --force")
+        assert write_and_replicate(cluster, "accepted", nodes - {lost}) == last

@@ -12,7 +12,6 @@ from msgspec.structs import replace
 from standfast.cli.options import Option, OptionError, read_options, render_usage
 from standfast.cli.service_state import qualify_service_name
 from standfast.command_line.operation_plan import show_forecast
-from standfast.command_line.switchover_risks import iter_switchover_risks
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ids import InstanceKind, ServiceName, get_instance_kind
 from standfast.linux.command_wrapper import INTERRUPTED, run_cli_main
@@ -20,6 +19,7 @@ from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_
 from standfast.operations.operation import Context
 from standfast.operations.services.lock import SetServiceLock, fetch_service_lock
 from standfast.operations.services.service_operation import STATUS_S_MAX, ServiceAnswer, ServiceOperation
+from standfast.operations.services.switchover import accept_losses
 from standfast.release import release
 from standfast.text import match_node_name
 from standfast.wire.control import protocol as control
@@ -67,7 +67,7 @@ def main(argv: Sequence[str], ask: DaemonRequestSender, out: TextIO, err: TextIO
     """Run the command and return its exit status; `argv` is without the program's name."""
     try:
         options, rest = read_options(
-            PROGRAM, argv, "lSue:M:d:r:n:m:FvR:s:Z:U:c:qh?", ["json", "plan", "help", "version"]
+            PROGRAM, argv, "lSue:M:d:r:n:m:FvR:s:Z:U:c:qh?", ["json", "plan", "force", "help", "version"]
         )
     except OptionError as error:
         err.write(f"{error}\n")
@@ -107,7 +107,9 @@ def main(argv: Sequence[str], ask: DaemonRequestSender, out: TextIO, err: TextIO
     if "--plan" in names:
         refused = f"{PROGRAM}: nothing would be done"
         return show_forecast(refused, order.plan(context), (out, err), is_json=is_json)
-    status, answer = _execute_request(order, context, StringIO() if is_json or "-q" in names else out, err)
+    status, answer = _execute_request(
+        order, context, StringIO() if is_json or "-q" in names else out, err, force="--force" in names
+    )
     if is_json and answer is not None:
         out.write(json.encode(answer).decode() + "\n")
     return status
@@ -160,7 +162,7 @@ def _parse_request(options: Sequence[Option]) -> ServiceOperation | None:
 
 
 def _execute_request(
-    order: ServiceOperation, context: Context, out: TextIO, err: TextIO
+    order: ServiceOperation, context: Context, out: TextIO, err: TextIO, *, force: bool
 ) -> tuple[int, ServiceAnswer | None]:
     """Run the operation and print its outcome. Return the exit status and the daemon's response."""
     try:
@@ -186,7 +188,7 @@ def _execute_request(
     out.write(format_progress(order))
     out.flush()
     try:
-        answer = _find_refusal(order, context, status) or order.execute(context)
+        answer = _find_refusal(order, context, status, force=force) or order.execute(context)
     except UnreachableError as error:
         if error.code == "not-our-protocol" and error.__cause__ is None:  # readable, but not an outcome
             raise
@@ -204,15 +206,21 @@ def _execute_request(
     return show_answer(PROGRAM, order, answer, (out, err)), answer
 
 
-def _find_refusal(order: ServiceOperation, context: Context, status: control.Status) -> ServiceAnswer | None:
-    """Return a failure if the operation would lose writes, or stop a service that cannot start again."""
-    verb = {Operation.RESTART: "restart", Operation.STOP: "disable", Operation.DISABLE: "disable"}
-    override = f"standfast service {verb.get(order.operation, 'move')} --force"
-    for risk in iter_switchover_risks(context.ask, status, order.plan_switchovers(context, status)):
-        text = f"{risk}; fix the replication, or accept the loss with: {override}"
-        return control.ServiceOperationResult(code=Code.FAIL, text=text)
+def _find_refusal(
+    order: ServiceOperation, context: Context, status: control.Status, *, force: bool
+) -> ServiceAnswer | None:
+    """Return a failure if the operation would lose writes, or stop a service that cannot start again.
+
+    With `force`, tell the cluster instead that the loss is accepted.
+    """
     try:
-        return order.check_starts(context, status, override=override)
+        accept_losses(context, order.check_losses(context, status, force=force))
+    except UnreachableError:
+        raise
+    except StandfastError as error:
+        return control.ServiceOperationResult(code=Code.FAIL, text=str(error))
+    try:
+        return None if force else order.check_starts(context, status)
     except (
         StandfastError
     ):  # the operation itself reports a lost daemon or quorum, with rgmanager's exit status

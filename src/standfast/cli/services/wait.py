@@ -271,7 +271,9 @@ def assess_progress(
             continue
         elif _awaits_cluster(one) and one.owner:
             pending.append(f"{one.name} is waiting: {one.because}")
-        elif one.state == "stopped" and (_awaits_cluster(one) or (is_busy and not one.waits_for)):
+        elif one.state == "stopped" and (
+            _awaits_cluster(one) or (is_busy and one.waits_for in ("", "successor"))
+        ):
             pending.append(f"{one.name} has not started yet")  # it may depend on one of the busy services
         else:
             failing.append(one)

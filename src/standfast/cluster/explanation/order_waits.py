@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from itertools import islice
 
+from standfast.cluster.roles.successors import iter_awaited_checks
 from standfast.cluster.services.service_order import ClusterOrder
 from standfast.cluster.state import ClusterState
 from standfast.services.dependencies import iter_dependencies
@@ -22,6 +23,10 @@ def describe_order_wait(record: ServiceRecord, state: ClusterState, context: Sch
         order = ClusterOrder(state)
         if names := _describe_instances(order.iter_awaited_demotions(record), state):
             return f"it waits for the demotion of {names}"
+        if names := _describe_instances(order.iter_awaited_joiners(record), state):
+            return f"it waits for the promotion of {names}"
+        if names := ", ".join(map(state.name_of, iter_awaited_checks(state, record))):
+            return f"it waits for the replication check on {names}"
         names = _describe_instances(order.iter_awaited_dependents(record), state)
         subject = "its configuration change" if record.state is ServiceState.STARTED else "it"
         return names and f"{subject} waits for its dependents to stop: {names}"

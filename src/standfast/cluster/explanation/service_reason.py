@@ -14,7 +14,7 @@ from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import ServiceName
 from standfast.services.clones.agent_election import explain_missing_scores
 from standfast.services.clones.notify_barrier import describe_barrier_wait
-from standfast.services.clones.primaries import find_promotion_obstacle
+from standfast.services.clones.primaries import explain_missing_successor, find_promotion_obstacle
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.scheduler.migration import is_held_in_standby
 from standfast.services.scheduler.operator_advice import (
@@ -123,7 +123,11 @@ def _assess_role_wait(record: ServiceRecord, state: ClusterState, context: Sched
     is_vacant = record.state in (ServiceState.STOPPED, ServiceState.RECOVERING) and not record.parked
     if is_vacant and is_primary(record.name):
         return Explanation(
-            str(find_promotion_obstacle(record, context) or explain_missing_scores(record, context))
+            str(
+                find_promotion_obstacle(record, context)
+                or explain_missing_successor(record, context)
+                or explain_missing_scores(record, context)
+            )
         )
     barrier = find_barrier(state, record.name)
     text = "" if barrier is None else describe_barrier_wait(barrier, record)
@@ -218,6 +222,8 @@ def find_awaited_event(record: ServiceRecord) -> str:
             return "operator"
         case ServiceState.STOPPED if record.retry_at_ms is not None:
             return "retry"
+        case ServiceState.STOPPED if record.successors:
+            return "successor"
         case ServiceState.DISABLED if record.is_disabled_by_failure:
             return "repair"
     return ""

@@ -30,6 +30,7 @@ from standfast.cluster.proposal import Proposal
 from standfast.cluster.reconcile import reconcile
 from standfast.cluster.reconciliation import Permission
 from standfast.cluster.replication.replica import Identity
+from standfast.cluster.roles.successors import assume_check_results
 from standfast.cluster.services.copy_checks import index_stale_secondaries
 from standfast.cluster.services.scheduler_input import SchedulerContextCache, update_context_cache
 from standfast.cluster.services.services_to_reconcile import ServiceComparison, compare_services
@@ -158,8 +159,15 @@ class DryRunCluster:
                     break
             if replace(self.state, index=before[0].index) != before[0] or self.works != before[1]:
                 continue
-            if not (self._advance_time() or self._assume_election()):
+            if not (self._assume_checks() or self._advance_time() or self._assume_election()):
                 return
+
+    def _assume_checks(self) -> bool:
+        """End the replication checks that demotions wait for. Return False if there are none."""
+        roles = [role for role in select_by_prefix(self.state.services, "primary") if role.awaited_checks]
+        for role in roles:
+            self.state = assume_check_results(self.state, role, self._stale_secondaries.get(role.name, {}))
+        return bool(roles)
 
     def _assume_election(self) -> bool:
         """Give a score to a copy whose agents would now elect a primary. Return False if no election is due."""

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.impairment import list_bypassed_nodes
 from standfast.cluster.roles.facts import ActionReady, ActionWithdrawn, BarrierFact, CopyNotified
+from standfast.cluster.roles.successors import update_successors
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_name, make_primary_name
 from standfast.conf.model import Cluster
@@ -55,9 +56,9 @@ def updates_roles(apply: _Apply[_Arguments]) -> _Apply[_Arguments]:
     ) -> ClusterState:
         state = apply(before, *args, **kwargs)
         is_same = before.services is state.services and len(before.members) == len(state.members)
-        if is_same and not _has_bypass_changed(before, state):
-            return state
-        return _update_roles(before, state)
+        if not is_same or _has_bypass_changed(before, state):
+            state = _update_roles(before, state)
+        return update_successors(before, state)
 
     return apply_and_update
 

@@ -11,10 +11,12 @@ from standfast.cluster.fencing.fence_waivers import requires_fencing
 from standfast.cluster.impairment import index_agent_shortages
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.roles.role_state import list_primaries
+from standfast.cluster.roles.successors import iter_awaited_checks
 from standfast.cluster.state import ClusterState, is_vacating
 from standfast.cluster.storage.export_order import list_storage_exports
-from standfast.conf.instances import get_configured_name
+from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import NodeId, ServiceName
+from standfast.services.clones.known_agents import GALERA, has_agent
 from standfast.services.dependencies import (
     Dependency,
     DependencyGraph,
@@ -75,6 +77,18 @@ class ClusterOrder:
                 continue
             if self._can_await(primary.owner, record) and self._is_going_to_stop(primary):
                 yield primary
+
+    def iter_awaited_joiners(self, record: ServiceRecord) -> Iterator[ServiceRecord]:
+        """Yield the promotions that the last running Galera servers must outlast, as their only source of data."""
+        service = self.graph.services.get(record.name)
+        if record.state is not ServiceState.STOPPING or not is_primary(record.name):
+            return
+        if service is None or service.clone is None or service.clone.notify or not has_agent(service, GALERA):
+            return  # the phases of notifications never overlap
+        roles = list_primaries(self._state, get_configured_name(record.name))
+        roles = [role for role in roles if role.owner is not None and self._can_await(role.owner, record)]
+        if not any(role.state is ServiceState.STARTED for role in roles):
+            yield from (role for role in roles if role.state is ServiceState.STARTING)
 
     def iter_awaited_followers(self, record: ServiceRecord) -> Iterator[ServiceRecord]:
         """Yield the instances that must share a node with this starting one, but may still run on another.
@@ -242,7 +256,12 @@ class OrderGate:
         if record is not None and record.owner == self._me:
             if record.state is not ServiceState.STOPPING:
                 awaited += self._iter_awaited(record)
-            elif any(self._iter_awaited(record)) or any(self._order.iter_awaited_demotions(record)):
+            elif (
+                any(self._iter_awaited(record))
+                or any(self._order.iter_awaited_demotions(record))
+                or any(iter_awaited_checks(self._state, record))
+                or any(self._order.iter_awaited_joiners(record))
+            ):
                 return True
         awaited += filter(self._is_stray, self._local.list_active_dependents(name, self._order.graph))
         return self._local.hold_stop(name, awaited)

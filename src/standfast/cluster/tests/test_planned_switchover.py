@@ -7,6 +7,7 @@ from standfast.cluster.explanation.endpoint_events import list_endpoint_events
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.participant_events import CheckFailed, EndpointsChecked
+from standfast.cluster.roles.successors import find_awaiting_role
 from standfast.cluster.services.copy_checks import list_switchover_objections
 from standfast.cluster.services.endpoints import StartTimes
 from standfast.cluster.state import DrainRequest
@@ -39,7 +40,10 @@ def start_cluster(scored=(1, 2, 3), **settings):
 def report(cluster, node, *, passes):
     copy = cluster.state.service(f"copy:db@node{node}")
     result = EndpointResult(CheckOutcome.PASSED) if passes else EndpointResult(CheckOutcome.FAILED, "no link")
-    results = EndpointResults(copy.generation, copy.running_definition, {"check": result})
+    role = find_awaiting_role(cluster.state, copy)
+    results = EndpointResults(
+        copy.generation, copy.running_definition, {"check": result}, role.generation if role else 0
+    )
     cluster.world.feed(cluster.world.machines[node], EndpointsChecked(results={copy.name: results}))
     return cluster.tell("settle")
 
@@ -150,7 +154,7 @@ def test_standby_plans_for_the_good_secondary(agent, scored, good):
 
 
 def test_election_is_in_progress_for_a_limited_time():
-    cluster = start_cluster((2,), agent="mariadb")
+    cluster = start_cluster((2,), agent="mariadb", check="")
     cluster.tell("ask -d copy:db@node2 by=1")
     assert [build_status(cluster, after_s).clones[0].under_way for after_s in (30, 100)] == [True, False]
 
@@ -247,3 +251,42 @@ def test_role_without_a_score_is_no_problem_while_its_copy_changes():
     node, demotion = cluster.world.agents.tasks[0]
     cluster.tell(f"ended {node} {demotion.service} ok")
     assert [one.text for one in build_status(cluster).problems if "no primary" in one.state] == []
+
+
+@pytest.mark.parametrize("how", ["restart", "change"])
+def test_working_copies_are_kept_if_one_breaks_after_its_turn(how):
+    cluster = start_cluster()
+    begin_rolling(cluster, how)
+    cluster.tell("start_fails copy:db@node2 2")
+    cluster.world.feed(cluster.world.machines[2], CheckFailed("copy:db@node2", "it has exited"))
+    answer = cluster.tell("settle")
+    assert list_interrupted_nodes(cluster) == {2}
+    assert "failed" in (answer if how == "restart" else cluster.explain("copy:db@node3"))
+    cluster.tell("ask -d copy:db@node2 by=1")
+    assert list_interrupted_nodes(cluster) == ({2} if how == "restart" else {2, 3})
+
+
+def bootstrap_galera():
+    """Return a cluster in which node2 bootstraps, and its agent has already given the others a score."""
+    cluster = start_cluster((), **GALERA)
+    cluster.tell("agents by hand")
+    cluster.world.agents.tasks.clear()
+    for node in (2, 1, 3):
+        cluster.write(node, "master-db", "100")
+    return cluster
+
+
+def test_galera_servers_join_only_after_the_bootstrap():
+    cluster = bootstrap_galera()
+    ((node, bootstrap),) = cluster.world.agents.tasks
+    cluster.tell(f"ended {node} {bootstrap.service} ok")
+    assert sorted(node for node, _ in cluster.world.agents.tasks) == [1, 2, 3]
+
+
+def test_last_galera_server_outlasts_a_state_transfer():
+    cluster = bootstrap_galera()
+    tasks = cluster.world.agents.tasks
+    cluster.tell(f"ended 2 {tasks[0][1].service} ok", "drain 2 by=1")
+    assert list_interrupted_nodes(cluster) == set()
+    cluster.tell(f"ended {tasks[1][0]} {tasks[1][1].service} ok")
+    assert list_interrupted_nodes(cluster) == {2}

@@ -9,6 +9,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from standfast.cluster.participant_events import EndpointsChecked
+from standfast.cluster.roles.successors import find_awaiting_role
 from standfast.cluster.services.endpoints import (
     StartTimes,
     find_replication_source,
@@ -93,8 +94,13 @@ class EndpointSubsystem(Subsystem):
         if (state := self._state) is not None:
             self._starts.observe_state(state, time.monotonic())
             for record, endpoint in self._iter_assignments(state):
-                source = find_replication_source(state, record) if endpoint.checks_replication else record
-                if source is None or is_restarting_in_place(state, record):
+                awaiting = find_awaiting_role(state, record)
+                source = (
+                    (awaiting or find_replication_source(state, record))
+                    if endpoint.checks_replication
+                    else record
+                )
+                if source is None or (source is not awaiting and is_restarting_in_place(state, record)):
                     continue
                 run = record.generation, source.generation, record.restart_definition, record.awaits_restart
                 key = record.name, run, endpoint
@@ -109,7 +115,9 @@ class EndpointSubsystem(Subsystem):
                 if (result := check.result) is not None:
                     if state.protocol < PROBATION_SINCE:
                         result = replace(result, since_s=0)
-                    empty = EndpointResults(record.generation, definition, {})
+                    empty = EndpointResults(
+                        record.generation, definition, {}, awaiting.generation if awaiting else 0
+                    )
                     results.setdefault(record.name, empty).by_name[endpoint.name] = result
                 elif source is record and _has_reported_result(state, record, endpoint):
                     check.shorten_startup(time.monotonic())
@@ -149,10 +157,11 @@ class EndpointSubsystem(Subsystem):
         # A new daemon or observer must not grant the startup_wait of a service that has run for long.
         now_s = time.monotonic()
         running_s = min(self._starts.estimate_running_s(state, one, now_s) for one in (record, source))
+        startup_s = endpoint.startup_wait_s - (0 if record.intent else running_s)
         return MonitoredEndpoint(
             endpoint.bind_to_node((node and node.address) or state.name_of(record.owner)),
             is_owner=record.owner == setup.me.nodeid,
-            startup_until_s=now_s + endpoint.startup_wait_s - (0 if record.intent else running_s),
+            startup_until_s=now_s + (0 if source.awaited_checks else startup_s),  # clients wait meanwhile
             get_last_start_s=partial(self._services.get_last_start_s, record.name),
         )
 

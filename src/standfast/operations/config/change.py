@@ -13,7 +13,7 @@ from typing import Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.command_line.switchover_risks import check_config_plan
+from standfast.command_line.switchover_risks import check_config_plan, list_config_switchovers
 from standfast.conf.checks.findings import Finding, Level, render_finding, split_new_findings
 from standfast.conf.checks.machine import MachineFacts
 from standfast.conf.checks.update import REFUSED_IN_EDITS
@@ -41,8 +41,9 @@ from standfast.operations.config.submission import (
     is_overtaken,
     submit_config,
 )
-from standfast.operations.daemon_client import ANSWER_S_MAX
+from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status
 from standfast.operations.operation import Context
+from standfast.operations.services.switchover import accept_losses, check_switchovers
 from standfast.text import replace_unprintable
 from standfast.this_machine.conf_file import lock_for_edit, replace_file
 from standfast.this_machine.facts import collect_machine_facts
@@ -186,6 +187,9 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
             return self._save(context, self.file, plan)
         deadline = monotonic() + RETRY_S_MAX
         while plan.plan is not None:
+            if self.force and (moves := list_config_switchovers(plan.plan)):
+                status = extract_status(context.ask(GetStatus(), timeout_s=ANSWER_S_MAX))
+                accept_losses(context, check_switchovers(context, status, moves, force=True))
             ask = partial(context.ask, progress=partial(_report_progress, context, plan.plan))
             outcome = submit_config(ask, plan.text, plan_id=plan.plan.id)
             if isinstance(outcome, Undetermined):

@@ -63,8 +63,8 @@ class BanService(Struct, frozen=True, kw_only=True):
         moves = predict()
         if not self.force and (failing := find_failing_starts(context.ask, status, moves, predict)):
             raise StandfastError(describe_refusal(failing), code="request-failed")
-        check_switchovers(context, status, moves, force=self.force)
-        return BanPlan(subject=subject, bans=(ban,), writes=writes, moves=moves)
+        acceptances = check_switchovers(context, status, moves, force=self.force)
+        return BanPlan(subject=subject, bans=(ban,), writes=acceptances + writes, moves=moves)
 
     def execute(self, context: Context, plan: BanPlan) -> None:
         """Store the ban. Raises StandfastError."""

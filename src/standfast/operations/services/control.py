@@ -35,7 +35,8 @@ from standfast.operations.services.service_operation import (
     is_success,
 )
 from standfast.operations.services.standby import PAUSE_S, QUIET_POLLS
-from standfast.operations.services.switchover import check_switchovers
+from standfast.operations.services.switchover import accept_losses
+from standfast.wire.attributes import NodeAttribute
 from standfast.wire.control.protocol import (
     PERMANENT,
     Failure,
@@ -92,6 +93,7 @@ class Step(Struct, frozen=True, kw_only=True):
     is_deleted: bool = False  # it is no longer configured, and its stop has failed
     needs_primary: bool = False  # it restarts a clone whose agents choose the next primary
     answer: ServiceOperationResult | None = None
+    acceptances: tuple[NodeAttribute, ...] = ()  # of the losses that `force` overrides
 
     def describe(self, answer: ServiceAnswer) -> str:
         """Return the sentence that reports the step's outcome."""
@@ -173,10 +175,12 @@ class ControlServices(Struct, frozen=True, kw_only=True):
             else _plan_change(self.operation, name, target, rows, status)
             for name in dict.fromkeys(self.services)
         )
-        for step in steps:
-            if step.answer is None:
-                moves = step.request.plan_switchovers(context, status)
-                check_switchovers(context, status, moves, force=self.force)
+        steps = tuple(
+            step
+            if step.answer
+            else replace(step, acceptances=step.request.check_losses(context, status, force=self.force))
+            for step in steps
+        )
         before = status if is_move or self.operation is Operation.RESTART else None
         plan = replace(
             _forecast_steps(context, steps) if self.is_bulk else ControlPlan(steps=steps), status=before
@@ -286,6 +290,7 @@ def _await_election(context: Context, clone: ServiceName) -> ServiceOperationRes
 
 def _request_step(context: Context, step: Step) -> ServiceAnswer:
     began_ms = int(time() * 1000)
+    accept_losses(context, step.acceptances)
     answer = step.answer or step.request.execute(context)
     if step.needs_primary and is_success(answer):
         answer = _await_election(context, step.service) or answer

@@ -53,9 +53,9 @@ def find_failing_starts(
     }
 
 
-def describe_refusal(failing: dict[ServiceName, str], override: str = "--force") -> str:
+def describe_refusal(failing: dict[ServiceName, str]) -> str:
     """Return the message for the result of `find_failing_starts`."""
-    return f"{'; '.join(failing.values())}; nothing was stopped ({override} overrides this)"
+    return f"{'; '.join(failing.values())}; nothing was stopped (--force overrides this)"
 
 
 def index_start_nodes(moves: Iterable[Move]) -> dict[ServiceName, str]:

@@ -5,7 +5,7 @@ from functools import partial
 from msgspec import Struct
 
 from standfast.command_line.switchover_risks import index_checked_secondaries
-from standfast.conf.instances import get_configured_name, make_primary_name
+from standfast.conf.instances import get_configured_name, is_copy, make_primary_name
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
 from standfast.operations.daemon_client import (
@@ -15,6 +15,9 @@ from standfast.operations.daemon_client import (
 )
 from standfast.operations.operation import Context
 from standfast.operations.services.move_checks import describe_refusal, find_failing_starts
+from standfast.operations.services.switchover import check_switchovers
+from standfast.wire.accepted_loss import build_acceptance
+from standfast.wire.attributes import NodeAttribute
 from standfast.wire.control.protocol import (
     Failure,
     Move,
@@ -64,11 +67,11 @@ class ServiceOperation(Struct, frozen=True, kw_only=True):
         return forecast.moves if isinstance(forecast, Moves) else ()
 
     def check_starts(
-        self, context: Context, status: Status, moves: tuple[Move, ...] = (), override: str = "--force"
+        self, context: Context, status: Status, moves: tuple[Move, ...] = ()
     ) -> ServiceOperationResult | None:
         """Return a refusal if a move or restart would stop a service that cannot start again. Raises StandfastError.
 
-        `moves` is the forecast, if the caller has one. `override` tells the user how to proceed anyway.
+        `moves` is the forecast, if the caller has one.
         """
         if not status.readiness or self.operation not in (
             Operation.RELOCATE,
@@ -82,10 +85,19 @@ class ServiceOperation(Struct, frozen=True, kw_only=True):
         return ServiceOperationResult(
             code=Code.FAIL if self.operation is Operation.RESTART else Code.RELOCATE_FAILED,
             owner=next((row.owner for row in status.services or () if row.name == self.service), None),
-            text=describe_refusal(failing, override),
+            text=describe_refusal(failing),
         )
 
-    def plan_switchovers(self, context: Context, status: Status) -> tuple[Move, ...]:
+    def check_losses(self, context: Context, status: Status, *, force: bool) -> tuple[NodeAttribute, ...]:
+        """Like `check_switchovers`. A forced move also fills a role that no copy was fit to take."""
+        clone = get_configured_name(self.service)
+        if force and self.target and self.operation is Operation.RELOCATE and not is_copy(self.service):
+            rows = (row for row in status.services or () if row.name == make_primary_name(clone))
+            if any(row.waits_for == "successor" for row in rows):
+                return (build_acceptance(clone, self.target, status.time_s),)
+        return check_switchovers(context, status, self._plan_switchovers(context, status), force=force)
+
+    def _plan_switchovers(self, context: Context, status: Status) -> tuple[Move, ...]:
         """Return the moves to test against replication checks. A rolling restart awaits those checks itself."""
         clones = index_checked_secondaries(status)
         is_rolling = self.service in clones and self.operation is Operation.RESTART and self.target is None

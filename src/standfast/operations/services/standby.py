@@ -22,8 +22,9 @@ from standfast.operations.services.move_checks import (
     find_failing_starts,
 )
 from standfast.operations.services.selection import SETTLED
-from standfast.operations.services.switchover import check_switchovers
+from standfast.operations.services.switchover import accept_losses, check_switchovers
 from standfast.text import match_node_name
+from standfast.wire.attributes import NodeAttribute
 from standfast.wire.control.objections import CALL_S_MAX, GetObjections, Objection, Objections
 from standfast.wire.control.protocol import (
     DrainNode,
@@ -49,6 +50,7 @@ class StandbyPlan(Struct, frozen=True):
     changed: bool
     nodes: tuple[str, ...]  # their full names
     status: Status | None = None  # when the plan was made
+    acceptances: tuple[NodeAttribute, ...] = ()  # of the losses that `force` overrides
 
 
 class StandbyResult(Struct, frozen=True):
@@ -84,7 +86,9 @@ class SetStandby(Struct, frozen=True, kw_only=True):
                 "a node runs an earlier release, which cannot store a reason; see: standfast cluster version"
             )
             raise StandfastError(text, code="upgrade-needed")
-        check_switchovers(context, status, forecast.moves, force=self.force or not self.standby)
+        acceptances = check_switchovers(
+            context, status, forecast.moves if self.standby else (), force=self.force
+        )
         for peer in () if self.standby else _list_spared_peers(status, names):
             context.reporter.warn(
                 f"{peer} is lost, and may be fenced once this standby ends; its services then fail over"
@@ -93,7 +97,11 @@ class SetStandby(Struct, frozen=True, kw_only=True):
             self.reason not in ("", one.standby_reason) for one in status.nodes if one.name in names
         )
         plan = StandbyPlan(
-            forecast, is_new_reason or any(drained.get(name) != self.standby for name in names), names, status
+            forecast,
+            is_new_reason or any(drained.get(name) != self.standby for name in names),
+            names,
+            status,
+            acceptances,
         )
         if context.is_dry_run and not forecast.refusal and (refusal := self._check_starts(context, plan)):
             return replace(plan, forecast=replace(forecast, refusal=refusal))
@@ -104,6 +112,7 @@ class SetStandby(Struct, frozen=True, kw_only=True):
         try:
             if refusal := self._check_starts(context, plan):
                 return StandbyResult(is_complete=False, error=refusal)
+            accept_losses(context, plan.acceptances)
             started = self._send(context, is_plan=False)
         except StandfastError as error:
             return StandbyResult(is_complete=False, error=str(error))

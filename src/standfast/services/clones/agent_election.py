@@ -5,15 +5,14 @@ Source: `attempt_to_set_master` in the mariadb agent of resource-agents 4.12.
 """
 
 from standfast.conf.instances import is_primary
-from standfast.conf.model import walk_resources
 from standfast.ids import NodeId
 from standfast.services.clones.copy_set import CopySet
+from standfast.services.clones.known_agents import MARIADB, has_agent
 from standfast.services.scheduler.placement import get_promotion_scores
 from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.record import ServiceRecord, ServiceState
 
 ELECTION_S_MAX = 90  # the agents vote in their monitors, by default every 30 s
-_ELECTING_AGENT = "ocf.heartbeat.mariadb"
 
 
 def is_election_pending(role: ServiceRecord, context: SchedulerContext, time_s: int) -> bool:
@@ -30,7 +29,7 @@ def is_election_planned(role: ServiceRecord, context: SchedulerContext, time_s: 
     if former is None or any(record.failed_on or record.down_since_s for record in (former, role)):
         return False
     if role.state is ServiceState.STARTING:
-        return _has_electing_agent(copies) and time_s - role.transition_s <= ELECTION_S_MAX
+        return has_agent(copies.service, MARIADB) and time_s - role.transition_s <= ELECTION_S_MAX
     return is_election_pending(role, context, time_s)
 
 
@@ -40,9 +39,11 @@ def list_election_candidates(role: ServiceRecord, context: SchedulerContext) -> 
     if not (is_vacant and is_primary(role.name)) or role.last_owner is None:
         return []
     copies = CopySet(role.name, context)
-    if not _has_electing_agent(copies):
+    if not has_agent(copies.service, MARIADB):
         return []
     nodes = [copy.owner for copy in copies.started if copy.owner is not None]
+    if role.successors and set(nodes).isdisjoint(role.successors):
+        return []  # no winner could be promoted
     has_winner = not get_promotion_scores(role.name, context.placement).keys().isdisjoint(nodes)
     return [] if has_winner or len(nodes) < copies.clone.copies - 1 else nodes
 
@@ -65,7 +66,3 @@ def explain_missing_scores(role: ServiceRecord, context: SchedulerContext) -> st
         f"no copy has a promotion score, and the agents may be waiting for the data on {', '.join(absent)}; "
         'return it to service, or see "Starting without a node" in the manual'
     )
-
-
-def _has_electing_agent(copies: CopySet) -> bool:
-    return any(one.type.lower() == _ELECTING_AGENT for one in walk_resources((copies.service.element,)))

@@ -9,6 +9,8 @@ from standfast.conf.instances import get_configured_name, make_primary_name
 from standfast.conf.model import Service
 from standfast.conf.policy_model import Role
 from standfast.ids import NodeId
+from standfast.services.clones.copy_set import CopySet
+from standfast.services.clones.known_agents import GALERA, has_agent
 from standfast.services.scheduler.placement import (
     PlacementContext,
     Score,
@@ -17,6 +19,7 @@ from standfast.services.scheduler.placement import (
     evaluate_nodes,
     get_counts,
     get_promotion_scores,
+    make_constraints,
     rank_candidate_nodes,
 )
 from standfast.services.scheduler.requests import START_OPERATIONS
@@ -59,6 +62,10 @@ def decide_primary(
             return None if obstacle else _choose_copy(proposal, record, service, head, context)
         case Stop(intent=intent) if intent.goal is Goal.FAILBACK and obstacle:
             return None  # a switchover for a follower waits until the promotion can follow
+        case Stop(intent=intent) if intent.goal is Goal.FAILBACK and _is_unconfirmed(
+            record, intent.target, context
+        ):
+            return None
         case Stop(intent=intent) if (
             intent.goal in (Goal.RELOCATE, Goal.RECONFIGURE) and intent.target is None
         ):
@@ -104,7 +111,48 @@ def find_promotion_obstacle(primary: ServiceRecord, context: SchedulerContext) -
             if _predates_primaries(copy, context.placement):
                 obstacle = obstacle or ReasonCode.PROMOTION_AWAITS_COPY(node=node)
     obstacle = obstacle or context.replica_obstacles.get(get_configured_name(primary.name), NO_REASON)
+    obstacle = obstacle or _find_galera_transition(primary, context.placement)
     return obstacle or _find_surplus_primary(primary, context.placement)
+
+
+def explain_missing_successor(role: ServiceRecord, context: SchedulerContext) -> str:
+    """Return the cause and remedy if only copies that may lack writes could take a vacant role, or ""."""
+    placement = context.placement
+    if not role.successors or role.removed:
+        return ""
+    nodes = [copy.owner for copy in CopySet(role.name, context).started if copy.owner is not None]
+    refused = make_constraints(placement).find_refusals(role.name, nodes)
+    if not (usable := set(nodes) - refused.keys()) or not usable.isdisjoint(role.successors):
+        return ""
+    former, name = placement.names.get(role.successors[0], "a removed node"), role.name.partition(":")[2]
+    return (
+        f"the remaining copies may lack writes, because they passed no replication check before the demotion on "
+        f"{former}; let that node take the role again, or accept the loss with: "
+        f"standfast service move {quote(name)} NODE --force"
+    )
+
+
+def _is_unconfirmed(role: ServiceRecord, nodeid: NodeId | None, context: SchedulerContext) -> bool:
+    """Return True if an endpoint of the node's copy, such as its replication check, has not passed."""
+    copy = CopySet(role.name, context).get_copy(nodeid)
+    return copy is not None and copy.name in context.unserving_copies
+
+
+def _find_galera_transition(primary: ServiceRecord, placement: PlacementContext) -> Reason:
+    """Return the reason to wait while the only Galera servers are starting or stopping.
+
+    The agent that bootstraps gives all copies a score before its promotion ends. A copy that is promoted then finds no
+    primary to join, and reports success without a server.
+    """
+    service, counts = placement.services.get(primary.name), get_counts(placement)
+    if service is not None and has_agent(service, GALERA):
+        roles = counts.targets.list_records(
+            counts.get_record, get_configured_name(primary.name), Role.PRIMARY
+        )
+        owners = [role.owner for role in roles if role.owner is not None and role.name != primary.name]
+        if owners and not any(role.state is ServiceState.STARTED for role in roles):
+            return ReasonCode.PROMOTION_AWAITS_COPY(node=placement.names.get(owners[0], owners[0]))
+    return NO_REASON
 
 
 def _predates_primaries(copy: ServiceRecord, placement: PlacementContext) -> bool:

@@ -14,6 +14,7 @@ from standfast.conf.instances import get_configured_name, get_copy_node, is_prim
 from standfast.conf.model import DomainMember, FailoverDomain, Service
 from standfast.conf.policy_model import Amounts
 from standfast.ids import NodeId, ServiceName
+from standfast.services.clones.known_agents import MARIADB, has_agent
 from standfast.services.clones.promotion_score import compute_promotion_scores
 from standfast.services.dependencies import Dependency, iter_dependencies, iter_providers
 from standfast.services.scheduler.attribute_rules import Rank
@@ -218,7 +219,9 @@ def evaluate_nodes(
     if is_primary(service.name):
         scores = get_promotion_scores(service.name, context)
         for nodeid, fit in fits.items():
-            refusal = fit.refusal or check_promotion_score(scores.get(nodeid))
+            refusal = (
+                fit.refusal or _check_successor(record, nodeid) or check_promotion_score(scores.get(nodeid))
+            )
             if refusal and not fit.refusal and service.clone and service.clone.replication:
                 refusal = ReasonCode.REPLICA_NOT_IN_SYNC()
             fits[nodeid] = replace(fit, refusal=refusal, promotion_score=scores.get(nodeid, -1))
@@ -299,9 +302,25 @@ def is_constrained(name: ServiceName, context: PlacementContext) -> bool:
 
 
 def get_promotion_scores(primary: ServiceName, context: PlacementContext) -> dict[NodeId, int]:
-    """Return the score of each node that has one for the primary's clone."""
+    """Return the score of each node that has one for the primary's clone.
+
+    The winner of MariaDB's election may be stale, banned or stopped, and no second election follows. The copies that
+    may succeed the primary therefore rank behind the winner, the former primary first.
+    """
     names = context.score_attributes.get(get_configured_name(primary), ())
-    return compute_promotion_scores(names, context.attributes)
+    scores, service = compute_promotion_scores(names, context.attributes), context.services.get(primary)
+    if scores and service is not None and has_agent(service, MARIADB):
+        role = get_counts(context).get_record(primary)
+        if role is not None and role.successors and role.state is not ServiceState.STOPPING:
+            return dict.fromkeys(role.successors, 0) | {role.successors[0]: 1} | scores
+    return scores
+
+
+def _check_successor(role: ServiceRecord, nodeid: NodeId) -> Reason | None:
+    """Return why a copy must not take a role after its planned demotion, or None if it may."""
+    if not role.successors or nodeid in role.successors or nodeid in role.awaited_checks:
+        return None
+    return ReasonCode.TEXT(text="the copy did not pass its replication check before the demotion")
 
 
 def check_promotion_score(score: int | None) -> Reason | None:

@@ -317,6 +317,7 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     # "change": its new definition is not applied yet; "retry": it failed and is in a back-off;
     # "operator": an operator stopped it; "repair": its recovery policy disabled it;
     # "migration": it keeps running on a node in standby, because its migration has failed;
+    # "successor": after a planned demotion, only copies that passed a replication check can take this role;
     # "removal": it is no longer configured, but its stop has failed.
     waits_for: str = ""
     fail_count: int = 0  # failures since an operator last acted on the service

@@ -1,0 +1,165 @@
+"""Decides which copies may succeed a primary that is demoted without a failure. Part of `apply`.
+
+In a clone with a replication check, the demotion waits until each running secondary has repeated that check. Until the
+clone has a primary again, only those that passed and the former primary can be promoted. A failover is not restricted.
+"""
+
+from collections.abc import Collection, Iterator
+
+from msgspec.structs import replace
+
+from standfast.cluster.attributes.facts import write_attribute
+from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.conf.instances import get_configured_name, is_copy, make_copy_name, make_primary_name
+from standfast.conf.model import Cluster
+from standfast.ids import NodeId, ServiceName
+from standfast.services.clones.known_agents import MARIADB, has_agent
+from standfast.services.clones.promotion_score import index_score_attributes
+from standfast.services.identity_cache import cache_by_identity
+from standfast.services.instance_index import index_endpoints, index_instances
+from standfast.services.state.record import Goal, ServiceRecord, ServiceState
+from standfast.services.state.sorted_records import upsert_record
+from standfast.wire.accepted_loss import make_acceptance_name
+from standfast.wire.attributes import NodeAttribute
+from standfast.wire.endpoints import CheckOutcome
+
+_ELECTED_SCORE = "100"  # what the mariadb agent gives the winner of its election
+
+
+def update_successors(before: ClusterState, state: ClusterState) -> ClusterState:
+    """Begin, advance or end the restriction of each checked role, after a log entry has been applied."""
+    checks = _index_replication_checks(state.config)
+    names = checks if before.config is state.config else _index_replication_checks(before.config) | checks
+    for role in filter(None, map(state.service, sorted(names))):
+        old = before.service(role.name) or role
+        if role.name not in checks or role.state is ServiceState.STARTED or _was_cut_short(state, role):
+            state = _store(state, replace(role, successors=(), awaited_checks=()))
+            if role.name in checks and (old.state, role.state) == (
+                ServiceState.STARTING,
+                ServiceState.STARTED,
+            ):
+                state = _move_elected_score(state, role)
+        elif role.successors:
+            state = _apply_acceptances(state, _apply_results(state, role, checks[role.name]))
+        elif (
+            old.state is ServiceState.STARTED and role.owner is not None and _is_planned_demotion(state, role)
+        ):
+            others = tuple(n.nodeid for n in state.config.nodes if _can_check(state, role, n.nodeid))
+            state = _apply_acceptances(state, replace(role, successors=(role.owner,), awaited_checks=others))
+    return state
+
+
+def iter_awaited_checks(state: ClusterState, role: ServiceRecord) -> Iterator[NodeId]:
+    """Yield the nodes whose replication check holds back the demotion. The check's own timeout limits the wait."""
+    return (nodeid for nodeid in role.awaited_checks if _can_check(state, role, nodeid))
+
+
+def find_awaiting_role(state: ClusterState, copy: ServiceRecord) -> ServiceRecord | None:
+    """Return the role whose demotion waits for this copy's replication check."""
+    role = state.service(make_primary_name(get_configured_name(copy.name)))
+    return role if role is not None and copy.owner in role.awaited_checks else None
+
+
+def assume_check_results(state: ClusterState, role: ServiceRecord, stale: Collection[NodeId]) -> ClusterState:
+    """End the awaited checks in a forecast.
+
+    A stale copy passes if it was asked for or no other is left, so that the command can refuse or force that move.
+    """
+    nodes = list(iter_awaited_checks(state, role))
+    named = role.intent.target if role.intent is not None and role.intent.request is not None else None
+    passed = [nodeid for nodeid in nodes if nodeid not in stale or nodeid == named] or nodes
+    return _store(state, replace(role, successors=(*role.successors, *passed), awaited_checks=()))
+
+
+def _is_planned_demotion(state: ClusterState, role: ServiceRecord) -> bool:
+    copy = None if role.owner is None else _find_copy(state, role, role.owner)
+    if copy is None or copy.state not in (ServiceState.STARTED, ServiceState.STOPPING):
+        return False
+    has_failed = any(one.intent is not None and one.intent.goal is Goal.RECOVER for one in (role, copy))
+    return role.state is ServiceState.STOPPING and not has_failed
+
+
+def _was_cut_short(state: ClusterState, role: ServiceRecord) -> bool:
+    """Return True if the primary's node is lost before its demotion, and no copy has passed. That is a failover."""
+    return role.successors == (role.owner,) and state.fence.victim(role.successors[0]) is not None
+
+
+def _can_check(state: ClusterState, role: ServiceRecord, nodeid: NodeId) -> bool:
+    member, copy = state.member(nodeid), _find_copy(state, role, nodeid)
+    if nodeid == role.owner or member is None or copy is None or state.fence.victim(nodeid):
+        return False
+    return member.status is MemberStatus.ONLINE and copy.state is ServiceState.STARTED
+
+
+def _apply_results(state: ClusterState, role: ServiceRecord, checks: Collection[str]) -> ServiceRecord:
+    """Count the results of the checks that were begun for this demotion."""
+    if role.state is not ServiceState.STOPPING:
+        return replace(role, awaited_checks=())
+    for member in filter(None, map(state.member, role.awaited_checks)):
+        copy = _find_copy(state, role, member.nodeid)
+        results = None if copy is None else member.endpoints.get(copy.name)
+        if (
+            results
+            and results.demotion == role.generation
+            and all(name in results.by_name for name in checks)
+        ):
+            has_passed = all(results.by_name[name].outcome is CheckOutcome.PASSED for name in checks)
+            role = _end_check(role, member.nodeid, is_eligible=has_passed)
+    return role
+
+
+def _apply_acceptances(state: ClusterState, role: ServiceRecord) -> ClusterState:
+    """Store the role, with the copies whose loss an operator has accepted. Each acceptance counts once."""
+    name = make_acceptance_name(get_configured_name(role.name))
+    nodeids = {node.name: node.nodeid for node in state.config.nodes}
+    for one in [one for one in state.attributes if one.name == name and one.node in nodeids]:
+        state = write_attribute(state, replace(one, value=None))
+        if one.value and one.value.isdecimal() and int(one.value[:12]) >= state.wall_s:
+            role = _end_check(role, nodeids[one.node], is_eligible=True)
+    return _store(state, role)
+
+
+def _end_check(role: ServiceRecord, nodeid: NodeId, *, is_eligible: bool) -> ServiceRecord:
+    added = (nodeid,) if is_eligible and nodeid not in role.successors else ()
+    awaited = tuple(other for other in role.awaited_checks if other != nodeid)
+    return replace(role, successors=role.successors + added, awaited_checks=awaited)
+
+
+def _move_elected_score(state: ClusterState, role: ServiceRecord) -> ClusterState:
+    """Leave the score of an election only on the new primary.
+
+    The agents elect only while no node has a score, so a secondary that kept one would win the next failover whatever
+    its data. That happens if the winner was passed over, or if two agents chose different winners.
+    """
+    service = index_instances(state.config).get(role.name)
+    if role.owner is None or service is None or not has_agent(service, MARIADB):
+        return state
+    names, node = (
+        index_score_attributes(state.config.rm)[get_configured_name(role.name)],
+        state.name_of(role.owner),
+    )
+    for one in state.attributes:
+        if one.name in names and one.node != node and one.value == _ELECTED_SCORE:
+            state = write_attribute(state, replace(one, value=None))
+            state = write_attribute(state, NodeAttribute(node, one.name, _ELECTED_SCORE))
+    return state
+
+
+def _find_copy(state: ClusterState, role: ServiceRecord, nodeid: NodeId) -> ServiceRecord | None:
+    return state.service(make_copy_name(get_configured_name(role.name), state.name_of(nodeid)))
+
+
+def _store(state: ClusterState, role: ServiceRecord) -> ClusterState:
+    is_same = state.service(role.name) == role
+    return state if is_same else replace(state, services=upsert_record(state.services, role))
+
+
+@cache_by_identity
+def _index_replication_checks(config: Cluster) -> dict[ServiceName, tuple[str, ...]]:
+    """Return the names of the replication checks by role. Built-in replication has its own rule for promotions."""
+    return {
+        make_primary_name(get_configured_name(copy)): names
+        for copy, endpoints in index_endpoints(config).items()
+        if is_copy(copy) and (names := tuple(one.name for one in endpoints if one.checks_replication))
+        if (clone := index_instances(config)[copy].clone) and clone.primaries == 1 and not clone.replication
+    }
