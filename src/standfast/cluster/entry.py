@@ -58,7 +58,7 @@ class SplitSummary(Struct, frozen=True, kw_only=True):
     has_fenced_dependent: bool = (
         False  # it runs a service that requires fencing and depends on one that does not
     )
-    left_to_peer: tuple[ServiceName, ...] = ()  # the instances that wait for the fencing of its peer
+    left_to_peer: tuple[ServiceName, ...] = ()  # the instances that it cannot take over from its peer
 
 
 class Hello(Struct, frozen=True, tag=True, kw_only=True):

@@ -40,7 +40,7 @@ from standfast.cluster.roles.role_work import add_unannounced_plan, apply_role_r
 from standfast.cluster.services.agent_failures import attach_agent_failure
 from standfast.cluster.services.service_order import LocalOrder, OrderGate, get_dependency_graph
 from standfast.cluster.services.services_to_reconcile import ServiceComparison, compare_services
-from standfast.cluster.services.stop_retries import retry_failed_stop
+from standfast.cluster.services.stop_retries import report_second_instance, retry_failed_stop
 from standfast.cluster.services.unreported_failures import report_stopped_failure
 from standfast.cluster.state import ClusterState, Member, MemberStatus, is_epoch_durable, is_vacating
 from standfast.cluster.storage.dlm_use import may_hold_dlm_locks
@@ -435,6 +435,8 @@ def _reconcile_services(
         wanted = wanted or reconcile_service(record, work, me, may_start=may_start, must_stop="")
         if work.is_retry_due and allowed.may_act and (wanted is None or isinstance(wanted, CleanupFailed)):
             wanted = retry_failed_stop(record, work, state, me) or wanted
+        if isinstance(wanted, CleanupFailed):
+            wanted = report_second_instance(wanted, state, me)
         wanted = report_stopped_failure(wanted, work, state)
         step: ServiceTask | ServiceFact | BarrierFact | None = gate.filter_step(record, work, wanted)
         if record is not None and (is_copy(record.name) or is_primary(record.name)):

@@ -103,14 +103,13 @@ def build_fencing_progress(victim: Victim, state: ClusterState, *, is_decided: b
 
 
 def describe_unstopped_services(state: ClusterState, nodeid: NodeId) -> WarningFields | None:
-    """Return the warning for a node without a fence method that has rejoined with failed stops, or None."""
+    """Return the warning for a node on which a stop has failed after a merge, or None."""
     if not (names := list_unstopped_services(state, nodeid)):
         return None
     listed = f"{len(names)} services" if len(names) > SERVICES_MAX else ", ".join(names)
     runs_elsewhere = any(record.owner and record.name in names for record in state.services)
     return WarningFields(
-        f"it has rejoined, but could not stop {listed}"
-        + (", which may now be running on two nodes" if runs_elsewhere else ""),
+        f"it could not stop {listed}" + (", which may now be running on two nodes" if runs_elsewhere else ""),
         "reboot it, or fix the cause and run there: standfast node restart-daemon",
     )
 

@@ -13,6 +13,8 @@ from standfast.fencing.results import move_victim_to_history
 from standfast.ids import NodeId, ServiceName
 from standfast.wire.protocol_versions import REQUIRES_QUORUM_SINCE
 
+FAILED_STOP = "a failed stop"  # in `ServiceRecord.delays`, for the second instance of a service
+
 
 def is_exempt_from_fencing(state: ClusterState, nodeid: NodeId) -> bool:
     """Return True if a node has no fence method and needs none."""
@@ -38,7 +40,9 @@ def list_pending_victims(state: ClusterState) -> list[Victim]:
 
 
 def list_unstopped_services(state: ClusterState, nodeid: NodeId) -> list[ServiceName]:
-    """Return the services whose failed stops keep a rejoined node without a fence method a victim."""
+    """Return the services that a node has failed to stop after a merge, unless it will be fenced for that."""
+    if state.fence.victim(nodeid) is None and has_quorum_services(state.config):
+        return [r.name for r in state.services if r.owner and (nodeid, FAILED_STOP) in r.delays]
     if not _is_rejoined_without_method(state, nodeid):
         return []
     return [r.name for r in state.services if nodeid in r.may_run_on and r.owner != nodeid]

@@ -18,7 +18,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.dependencies import build_dependency_graph, iter_dependencies
 from standfast.services.instance_index import index_instances
 from standfast.services.state import transitions
-from standfast.services.state.record import ServiceState, add_possible_host
+from standfast.services.state.record import ServiceRecord, ServiceState, add_possible_host
 from standfast.services.state.sorted_records import upsert_record
 from standfast.wire.protocol_versions import REQUIRES_QUORUM_SINCE
 from standfast.wire.reasons import ReasonCode
@@ -36,18 +36,14 @@ def summarize_split(state: ClusterState, me: NodeId) -> SplitSummary | None:
     return SplitSummary(
         started=sum(not one.requires_fencing and not is_copy(one.name) for one in started),
         has_fenced_dependent=not all(requires_fencing(config, name) for name in needed),
-        left_to_peer=tuple(
-            r.name
-            for r in state.services
-            if r.may_run_on and me not in r.may_run_on and requires_fencing(config, r.name)
-        ),
+        left_to_peer=tuple(r.name for r in state.services if _is_left_to_peer(state, r, me)),
     )
 
 
 def list_spared_instances(state: ClusterState, me: NodeId, winner: SplitSummary) -> tuple[ServiceName, ...]:
     """Return the instances that the loser of a merge leaves running for its next daemon.
 
-    The winner cannot have started them, or `return_needed_services` settles which instance stays. They need nothing
+    The winner has not started them, or `return_needed_services` settles which instance stays. They need nothing
     that stops.
     """
     if is_fenced_by_watchdog(state.config, me):  # that method relies on a node stopping its services
@@ -89,6 +85,15 @@ def return_needed_services(
         returned = transitions.update_state_dependent_fields(record, returned)
         state = replace(state, services=upsert_record(state.services, returned))
     return state
+
+
+def _is_left_to_peer(state: ClusterState, record: ServiceRecord, me: NodeId) -> bool:
+    """Return True if this node does not run an instance, and is not about to take it over."""
+    if me in record.may_run_on:
+        return False
+    if requires_fencing(state.config, record.name):
+        return bool(record.may_run_on)
+    return record.frozen or state.locked or not record.may_run_on
 
 
 def _list_needed_services(

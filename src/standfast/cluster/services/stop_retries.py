@@ -8,7 +8,8 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from standfast.cluster.fencing.offline_nodes import list_unstopped_services
+from standfast.cluster.fencing.fence_waivers import requires_fencing
+from standfast.cluster.fencing.offline_nodes import FAILED_STOP, list_unstopped_services
 from standfast.cluster.maintenance.node_marks import list_active_marks
 from standfast.cluster.node_work import NodeWork, put_service_work
 from standfast.cluster.state import ClusterState
@@ -16,6 +17,7 @@ from standfast.conf.policy_model import OnFail
 from standfast.ids import NodeId, ServiceName
 from standfast.services.instance_index import index_instances
 from standfast.services.state.on_fail import is_left_untouched
+from standfast.services.state.proposal import CleanupFailed, ProbeDelayed
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.work.reconcile import Phase, ServiceWork
 from standfast.services.work.tasks import StopService
@@ -37,6 +39,18 @@ def update_stop_retries(own_work: NodeWork, names: Iterable[ServiceName], local_
         else:
             own_work = put_service_work(own_work, replace(work, is_retry_due=True, retry_delay_ms=delay_ms))
     return own_work if deadlines == own_work.stop_again_ms else replace(own_work, stop_again_ms=deadlines)
+
+
+def report_second_instance(
+    failure: CleanupFailed, state: ClusterState, me: NodeId
+) -> CleanupFailed | ProbeDelayed:
+    """Return the report for a failed stop. `CleanupFailed` leaves no trace while another node owns the service."""
+    record = state.service(failure.service)
+    if record is None or record.owner is None or requires_fencing(state.config, record.name):
+        return failure
+    if me not in record.may_run_on or (me, FAILED_STOP) in record.delays:
+        return failure
+    return ProbeDelayed(service=record.name, generation=record.generation, text=FAILED_STOP)
 
 
 def retry_failed_stop(

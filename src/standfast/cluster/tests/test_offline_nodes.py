@@ -6,7 +6,14 @@ from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.forecast.failure_forecast import forecast_failures, forecast_node_failure
 from standfast.cluster.store.store_replication import is_store_durable
 from standfast.cluster.tests.test_endpoints import report, write_service
-from standfast.cluster.tests.test_requires_quorum import DB, FENCED_VIP, VIP, UnfencedCluster, make_service
+from standfast.cluster.tests.test_requires_quorum import (
+    DB,
+    FENCED_VIP,
+    FOLLOWER,
+    VIP,
+    UnfencedCluster,
+    make_service,
+)
 from standfast.wire.control.forecast import FailureKind
 from standfast.wire.health import ProblemKind
 
@@ -122,3 +129,15 @@ def test_failed_stop_after_a_merge_is_reported_until_it_succeeds(others, remedy)
     assert set(list_problems(cluster)) <= {ProblemKind.FENCE_DEVICE_MISSING}
     cluster.tell("dies 1")
     assert cluster.list_hosts("vip") == [2]
+
+
+@pytest.mark.parametrize(("others", "second"), [("", 2), (FOLLOWER, 1)], ids=["stays", "returns"])
+def test_failed_stop_after_the_return_of_a_daemon_is_reported_and_retried(others, second):
+    cluster = UnfencedCluster(VIP, others)
+    cluster.tell("daemon 2 dies", "time 30000", f"stop_fails service:vip {second}", "daemon 2 starts")
+    assert cluster.list_hosts("vip") == [1, 2]
+    (problem,) = (p for p in read_status(cluster).problems if p.kind != ProblemKind.FENCE_DEVICE_MISSING)
+    assert f"node{second}: it could not stop service:vip, which may now be running on two" in problem.text
+    cluster.tell("works service:vip", "time 30000")
+    assert cluster.list_hosts("vip") == [3 - second]
+    assert set(list_problems(cluster)) <= {ProblemKind.FENCE_DEVICE_MISSING}

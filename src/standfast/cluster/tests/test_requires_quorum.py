@@ -316,6 +316,15 @@ def test_merge_stops_only_the_second_holder(split, merge):
     assert not cluster.state.fence.victims
 
 
+@pytest.mark.parametrize("obstacle", ["ask -Z service:vip by=1", "lock by=1", "drain 1 by=1"])
+def test_merge_keeps_the_only_instance_on_the_loser(obstacle):
+    cluster = UnfencedCluster(VIP)
+    cluster.tell(obstacle, "cut 1 2")
+    cluster.update(VIP)
+    assert "stops service:vip" not in cluster.tell("heal")
+    assert cluster.state.service("service:vip").owner == 2
+
+
 def test_merge_spares_nothing_that_was_declared_off():
     cluster = UnfencedCluster(VIP, DB)
     cluster.world.may_overlap.add("service:db")
