@@ -18,6 +18,7 @@ from standfast.agents.postgresql import (
     config_snapshots,
     file_settings,
     health,
+    login,
     shared_config,
     slots,
     staging,
@@ -233,6 +234,15 @@ REPLICATION_READERS = (
         time=f"{health.REQUEST_S_MAX:.0f} s",
         sound=st.sampled_from([b"/replica?lag=16MB", b"/sync/?a=%20&lag=1"]),
         read=plain(lambda data: health.choose_status(data.decode("latin-1"), "replica", health.Link)),
+        is_cut_before=True,
+    ),
+    Reader(
+        name="reply to a PostgreSQL login",
+        writer="PostgreSQL",
+        bytes_max=login.REPLY_BYTES_MAX,
+        depth="–",
+        sound=st.just(b"R\0\0\0\x08\0\0\0\0E\0\0\0\x0fCXX000\0Ma\0\0"),
+        read=plain(login.parse_login_reply),
         is_cut_before=True,
     ),
     Reader(

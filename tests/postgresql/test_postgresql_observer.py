@@ -20,12 +20,15 @@ from tests.contract.agents.postgresql_copies import (
     open_copies,
     run_as_postgres,
 )
+from tests.postgresql.test_postgresql_control import is_healthy
 from tests.postgresql.test_postgresql_environments import find_free_port
+from tests.postgresql.test_postgresql_readiness import await_condition
 from tests.postgresql.test_postgresql_released_agent import Releases
 from tests.support.releases import extract_release
 from tests.support.waiting import eventually
 
 from standfast.agents.postgresql.observer_socket import Query, open_socket_path
+from standfast.agents.postgresql.processes import list_children
 from standfast.linux.process_table import read_start_time
 from standfast.wire.replica_agent import ConditionKind, ReplicaState
 
@@ -195,3 +198,36 @@ def test_running_copies_of_release_4_get_an_observer_with_the_monitoring_paths(
             releases.downgrade(a)
             a.call("stop")
             assert a.find_observer() is None
+
+
+def test_primary_that_fails_every_login_is_down_until_it_is_restarted(template: Path) -> None:
+    def prepare(copy: Copy) -> None:
+        copy.write_include("memory.conf", "dynamic_shared_memory_type = mmap\n")
+        copy.parameters |= {"health_port": str(find_free_port()), "stall_timeout": "5"}
+
+    with open_copies(template, 1, prepare=prepare) as (a,):
+        url = f"http://127.0.0.1:{a.parameters['health_port']}/primary"
+        assert eventually(lambda: is_healthy(url), within_s=WAIT_S_MAX)
+        for segment in a.data.glob("pg_dynshmem/*"):
+            segment.unlink()
+        condition = await_condition(a, ConditionKind.REJECTING)
+        assert (condition.blocks_writes, "shared memory" in condition.text) == (True, True)
+        assert eventually(lambda: not is_healthy(url), within_s=WAIT_S_MAX)
+        assert "every login has failed" in a.call("status", 1)
+        a.call("demote")
+        a.promote()
+        assert eventually(lambda: is_healthy(url), within_s=WAIT_S_MAX)
+        a.call("status", 8)
+
+
+def test_locked_catalog_neither_fails_the_primary_nor_uses_up_its_connections(template: Path) -> None:
+    with open_copies(template, 1) as (a,):
+        a.reach(ReplicaState.PRIMARY)  # from now on, the agent logs in with its own role
+        server = int((a.data / "postmaster.pid").read_text().split()[0])
+        words = [*a.build_psql("begin", "lock pg_attribute"), "-f-"]
+        with subprocess.Popen(words, user="postgres", cwd="/", stdin=subprocess.PIPE):
+            assert eventually(lambda: list_children(server, ".* startup waiting"), within_s=WAIT_S_MAX)
+            a.call("status", 8)
+            logins = list_children(server, ".* startup waiting")
+            assert not a.reach(ReplicaState.UNKNOWN).conditions
+            assert eventually(lambda: not any(map(read_start_time, logins)), within_s=WAIT_S_MAX)

@@ -9,7 +9,9 @@ from msgspec.structs import replace
 
 from standfast.agents.contract import OperationError
 from standfast.agents.postgresql.instance import Instance, read_text
-from standfast.agents.postgresql.liveness import Ping, ping_server
+from standfast.agents.postgresql.login import LoginOutcome, attempt_login
+from standfast.agents.postgresql.progress import read_stall_timeout_s
+from standfast.agents.postgresql.sql import QUERY_S_MAX
 from standfast.wire.postgresql_names import derive_standby_name
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport, ReplicaState
 
@@ -45,16 +47,8 @@ def find_receiver_error(log: str) -> str:
 
 
 def _assess_primary(instance: Instance, report: ReplicaReport) -> ReplicaCondition | None:
-    if report.state is ReplicaState.UNKNOWN and ping_server(instance, 3) == Ping.REJECTED:
-        server = instance.find_postmaster()
-        activity = "shutting down" if server and server.status == "stopping" else "recovering from a crash"
-        return ReplicaCondition(
-            kind=ConditionKind.REJECTING,
-            text=f"PostgreSQL rejects connections while it is {activity}",
-            grace_s=REJECTING_S,
-            prevents_promotion=True,
-            blocks_writes=True,
-        )
+    if report.state is ReplicaState.UNKNOWN:
+        return _assess_login(instance)
     order, setting = instance.order, _STANDBY_NAMES.fullmatch(instance.state.loaded_standby_names)
     if report.state is not ReplicaState.PRIMARY or report.has_drifted or setting is None:
         return None
@@ -67,6 +61,26 @@ def _assess_primary(instance: Instance, report: ReplicaReport) -> ReplicaConditi
         text=f"commits wait for synchronous secondaries, and {len(connected)} of {setting[1]} are connected",
         remedy="see: standfast replica status",
         grace_s=COMMITS_WAITING_S,
+        blocks_writes=True,
+    )
+
+
+def _assess_login(instance: Instance) -> ReplicaCondition | None:
+    login, server = attempt_login(instance, QUERY_S_MAX), instance.find_postmaster()
+    if login.outcome is LoginOutcome.BROKEN:
+        text = f"every login fails: {login.error}"
+        remedy = f"the cluster recovers the server after {read_stall_timeout_s(instance)} s; see: standfast replica status"
+    elif login.outcome is LoginOutcome.REJECTED:
+        activity = "shutting down" if server and server.status == "stopping" else "recovering from a crash"
+        text, remedy = f"PostgreSQL rejects connections while it is {activity}", ""
+    else:
+        return None
+    return ReplicaCondition(
+        kind=ConditionKind.REJECTING,
+        text=text,
+        remedy=remedy,
+        grace_s=REJECTING_S,
+        prevents_promotion=True,
         blocks_writes=True,
     )
 

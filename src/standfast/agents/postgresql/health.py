@@ -141,6 +141,7 @@ class HealthServer(socketserver.ThreadingTCPServer):
         self.address_family = socket.AF_INET6 if not host and socket.has_dualstack_ipv6() else socket.AF_INET
         super().__init__((host, read_integer_parameter(instance.env, "health_port")), _RequestHandler)
         self._instance = instance
+        self.refuses_logins = False  # set by the observer
         self._topology = _CachedQuery(lambda: fetch_topology(instance), Topology())
         self._server = _CachedQuery[dict[str, object]](
             lambda: sql.query_row(instance, SERVER_QUERY, dict[str, object]), {}
@@ -164,7 +165,7 @@ class HealthServer(socketserver.ThreadingTCPServer):
         instance.load_state()
         server = instance.find_postmaster()
         is_usable = not instance.state.is_rewound and not describe_unknown_data(instance)
-        if server is None or server.status != "ready" or not is_usable:
+        if server is None or server.status != "ready" or not is_usable or self.refuses_logins:
             return _STOPPED
         return "replica" if instance.is_standby() else _PRIMARY
 

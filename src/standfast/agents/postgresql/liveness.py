@@ -1,13 +1,10 @@
 """Decides when a server that is running, but accepts no connections, has failed.
 
-Source: pg_isready(1); the PostgreSQL documentation, "Shutting Down the Server"; proc(5).
+Source: the PostgreSQL documentation, "Shutting Down the Server"; proc(5).
 """
 
-import math
-import subprocess
 import time
 from contextlib import suppress
-from enum import IntEnum
 
 from standfast.agents.contract import (
     Exit,
@@ -16,8 +13,8 @@ from standfast.agents.contract import (
     get_hang_timeout_s,
     read_integer_parameter,
 )
-from standfast.agents.postgresql import sql
 from standfast.agents.postgresql.instance import Instance, Postmaster, read_text
+from standfast.agents.postgresql.login import LoginOutcome, attempt_login
 from standfast.agents.postgresql.processes import list_children, mark_unresponsive
 from standfast.agents.postgresql.progress import DEFAULT_TIMEOUT_S, read_activity
 from standfast.agents.servers.server_agent import ANSWER_DEPTH
@@ -26,24 +23,6 @@ SHUTDOWN_S_MAX = 20.0  # a shutdown cannot be cancelled, and a smart one waits f
 STALL_S_MAX = 60.0  # of a crash recovery
 
 _STAMP = "rejecting"  # the server's progress while it rejects connections; its modification time is the last change
-
-
-class Ping(IntEnum):
-    """The exit statuses of pg_isready that mean a fault."""
-
-    REJECTED = 1
-    NO_RESPONSE = 2
-
-
-def ping_server(instance: Instance, limit_s: int) -> int:
-    """Return the exit status of pg_isready."""
-    words = (
-        instance.find_program("pg_isready"),
-        f"--timeout={limit_s}",
-        "-d",
-        sql.build_local_conninfo(instance),
-    )
-    return instance.spawn(words, subprocess.DEVNULL, subprocess.DEVNULL).wait()
 
 
 def check_liveness(instance: Instance) -> None:
@@ -62,11 +41,11 @@ def check_liveness(instance: Instance) -> None:
             )
     elif get_check_depth(instance.env) >= ANSWER_DEPTH and not instance.is_standby():
         limit_s = get_hang_timeout_s(instance.env, max(DEFAULT_TIMEOUT_S, stall_s))
-        answer = ping_server(instance, math.ceil(limit_s))
-        if answer == Ping.NO_RESPONSE:
+        answer = attempt_login(instance, limit_s).outcome
+        if answer is LoginOutcome.SILENT:
             mark_unresponsive(instance)
             raise OperationError(Exit.GENERIC, "PostgreSQL is running but not responding")
-        if answer != Ping.REJECTED or server is None:
+        if answer is not LoginOutcome.REJECTED or server is None:
             with suppress(OSError):
                 (instance.work / _STAMP).unlink()
         elif _measure_stall_s(instance, _read_recovery_progress(server)) > recovery_s:

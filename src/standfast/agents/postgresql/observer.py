@@ -18,8 +18,10 @@ from msgspec.structs import replace
 
 from standfast.agents.contract import log_line, read_integer_parameter
 from standfast.agents.postgresql import progress
+from standfast.agents.postgresql.conditions import REJECTING_S
 from standfast.agents.postgresql.health import HealthServer
 from standfast.agents.postgresql.instance import Instance
+from standfast.agents.postgresql.login import attempt_login, end_abandoned_logins
 from standfast.agents.postgresql.observer_socket import (
     GREETING,
     MESSAGE_BYTES_MAX,
@@ -27,6 +29,7 @@ from standfast.agents.postgresql.observer_socket import (
     Query,
     open_socket_path,
 )
+from standfast.agents.postgresql.sql import QUERY_S_MAX
 from standfast.decoding import UnreadableError, from_json
 from standfast.linux.waiting import pause
 
@@ -42,6 +45,7 @@ class Observer(socketserver.ThreadingUnixStreamServer):
 
     def __init__(self, instance: Instance, directory: Path, port_error: str) -> None:
         self._instance, self._port_error, self._progress = instance, port_error, progress.Progress()
+        self._login_error, self._login_failure_s = "", 0
         self._pool = None
         try:
             from standfast.agents.postgresql.sessions import SessionPool
@@ -63,15 +67,18 @@ class Observer(socketserver.ThreadingUnixStreamServer):
         if self._pool:
             self._pool.close_expired_sessions()
 
-    def watch_progress(self) -> None:
+    def watch_progress(self, health: HealthServer | None) -> None:
         """Sample the server forever. Whatever can hang with the disk runs in another thread or process."""
         sampler, probe = ThreadPoolExecutor(1), None
-        sampling = sampler.submit(progress.take_sample, self._instance)
+        sampling = sampler.submit(self._take_sample)
         while True:
             pause(progress.ROUND_S)
             sample = None
             if sampling.done():
-                sample, sampling = sampling.result(), sampler.submit(progress.take_sample, self._instance)
+                (sample, self._login_error), sampling = sampling.result(), sampler.submit(self._take_sample)
+            self._login_failure_s = self._login_failure_s + progress.ROUND_S if self._login_error else 0
+            if health:
+                health.refuses_logins = self._login_failure_s >= REJECTING_S
             is_probing = probe is not None and probe.poll() is None
             self._progress = progress.track_progress(
                 self._progress, sample, is_probing=is_probing, is_primary=self._instance.order.is_primary
@@ -79,6 +86,15 @@ class Observer(socketserver.ThreadingUnixStreamServer):
             if self._progress.needs_probe and not is_probing:
                 with suppress(OSError):
                     probe = progress.start_disk_probe(self._instance)
+
+    def _take_sample(self) -> tuple[progress.Sample | None, str]:
+        """Return a sample of the server, or else None and any system or internal error that ends a login."""
+        sample = progress.take_sample(self._instance)
+        if sample is None:
+            with suppress(OSError):
+                end_abandoned_logins(self._instance)
+                return None, attempt_login(self._instance, QUERY_S_MAX).error
+        return sample, ""
 
     def _answer_request(self, agent: socket.socket) -> None:
         agent.sendall(GREETING)
@@ -89,7 +105,12 @@ class Observer(socketserver.ThreadingUnixStreamServer):
             self._instance.order = replace(
                 order, nodes=request.nodes or order.nodes, is_primary=request.is_primary
             )
-            findings = replace(progress.summarize_progress(self._progress), port_error=self._port_error)
+            findings = replace(
+                progress.summarize_progress(self._progress),
+                port_error=self._port_error,
+                login_error=self._login_error,
+                login_failure_s=self._login_failure_s,
+            )
             agent.sendall(json.encode(findings) + b"\n")
         elif self._pool:
             agent.sendall(json.encode(self._pool.run_query(request, agent.fileno())) + b"\n")
@@ -114,7 +135,7 @@ def main() -> None:
     if health:
         threading.Thread(target=health.serve_forever, args=(3600,), daemon=True).start()
     threading.Thread(target=observer.serve_forever, args=(EXPIRY_POLL_S,), daemon=True).start()
-    observer.watch_progress()
+    observer.watch_progress(health)
 
 
 if __name__ == "__main__":

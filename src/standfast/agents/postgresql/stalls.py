@@ -166,6 +166,8 @@ def check_progress(instance: Instance) -> None:
     if findings.write_stall_s >= limit_s:
         _fail_for_stalled_writes(instance)
     _clear_mark(instance)
+    if findings.login_failure_s >= limit_s:
+        raise OperationError(Exit.GENERIC, f"every login has failed for {limit_s} s: {findings.login_error}")
     if findings.is_replay_suspended and findings.replay_stall_s >= limit_s:
         raise OperationError(Exit.GENERIC, f"PostgreSQL's startup process has been suspended for {limit_s} s")
 
