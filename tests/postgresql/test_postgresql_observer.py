@@ -231,3 +231,26 @@ def test_locked_catalog_neither_fails_the_primary_nor_uses_up_its_connections(te
             logins = list_children(server, ".* startup waiting")
             assert not a.reach(ReplicaState.UNKNOWN).conditions
             assert eventually(lambda: not any(map(read_start_time, logins)), within_s=WAIT_S_MAX)
+
+
+def test_local_queries_are_not_logged(template: Path) -> None:
+    settings = "log_statement = all\nlog_min_duration_statement = 0\nlog_line_prefix = '<%a> '\n"
+    with open_copies(template, 1, "redhat", prepare=lambda copy: copy.write_include("a.conf", settings)) as (
+        a,
+    ):
+        a.reach(ReplicaState.PRIMARY)
+        a.query("select 'last'")
+        (log,) = a.data.glob("log/*")
+        assert eventually(lambda: "'last'" in log.read_text())
+        assert "<standfast> LOG" not in log.read_text()
+
+
+def test_terminated_query_is_repeated_once(template: Path) -> None:
+    with open_copies(template, 1) as (a,):
+        a.query("create sequence attempts")
+        statement = (
+            "select case when nextval('attempts') <> 2 then pg_terminate_backend(pg_backend_pid()) end"
+        )
+        query = Query(f"host={a.folder} port=15432", (statement, "select 1"), 60, is_local=True)
+        assert a.await_observer().run_query(query).output == "1"
+        assert a.await_observer().run_query(query).error

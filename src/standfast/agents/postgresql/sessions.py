@@ -31,6 +31,10 @@ class _Session(Struct, frozen=True):
     expires_at: float
 
 
+class _TerminatedError(OperationalError):
+    """The server has ended the session, as after pg_terminate_backend."""
+
+
 class _Call:
     """Performs libpq's operations for one query. Raises TimeoutError after its time limit, or once its client has left."""
 
@@ -49,6 +53,14 @@ class _Call:
 
     def execute(self, connection: PGconn, statement: str) -> tuple[str, ...]:
         """Return the rows of a statement. Raises OperationalError."""
+        try:
+            return self._fetch_rows(connection, statement)
+        except OperationalError as error:
+            if connection.status == pq.ConnStatus.BAD:
+                raise _TerminatedError(str(error)) from error
+            raise
+
+    def _fetch_rows(self, connection: PGconn, statement: str) -> tuple[str, ...]:
         self._wait(connection, select.POLLOUT)  # a canceled request must not begin, least of all a promotion
         connection.send_query(statement.encode())
         while connection.flush():
@@ -61,7 +73,10 @@ class _Call:
             if (result := connection.get_result()) is None:
                 return tuple(rows)
             if result.status not in {pq.ExecStatus.TUPLES_OK, pq.ExecStatus.COMMAND_OK}:
-                raise OperationalError(result.error_message.decode(errors="replace"))
+                is_fatal = result.error_field(pq.DiagnosticField.SEVERITY_NONLOCALIZED) == b"FATAL"
+                raise (_TerminatedError if is_fatal else OperationalError)(
+                    result.error_message.decode(errors="replace")
+                )
             for row in range(result.ntuples):
                 values = (result.get_value(row, column) or b"" for column in range(result.nfields))
                 rows.append(b"|".join(values).decode(errors="replace"))
@@ -83,8 +98,11 @@ class SessionPool:
         self._idle: list[_Session] = []
 
     def run_query(self, query: Query, client: int | None = None) -> QueryResult:
-        """Run a query. It is canceled when the descriptor `client` becomes readable."""
-        call, session = _Call(query.limit_s, client), None
+        """Run a query, and once more if its session is terminated. A readable descriptor `client` cancels it."""
+        return self._attempt_query(query, _Call(query.limit_s, client), retries=1)
+
+    def _attempt_query(self, query: Query, call: _Call, retries: int) -> QueryResult:
+        session = None
         try:
             session = self._reuse_session(query, call) or self._open_session(query, call)
             with ExitStack() as stack:
@@ -97,6 +115,8 @@ class SessionPool:
         except TimeoutError:
             return QueryResult(error=f"a query timed out after {query.limit_s:.0f} s")
         except OperationalError as error:
+            if retries and isinstance(error, _TerminatedError):
+                return self._attempt_query(query, call, retries - 1)
             return QueryResult(
                 error=f"a query failed: {' '.join(str(error).split())}", is_refused=session is None
             )

@@ -59,6 +59,11 @@ _SESSION = (
     "-c search_path=pg_catalog -c statement_timeout=0 -c default_transaction_isolation=read\\ committed"
     " -c idle_session_timeout=0 -c idle_in_transaction_session_timeout=0"
 )
+# For the local queries, which are repeated every second. Only a superuser may set these.
+_UNLOGGED = (
+    " -c log_statement=none -c log_duration=off -c log_min_duration_statement=-1"
+    " -c log_replication_commands=off -c log_disconnections=off"
+)
 _Row = TypeVar("_Row")
 
 
@@ -114,8 +119,9 @@ def _is_remote(conninfo: str) -> bool:
 
 
 def _add_session_options(conninfo: str) -> str:
-    default = _REPLICATION if _is_remote(conninfo) else "application_name=standfast"
-    return f"{default} {conninfo} options={quote_value(_SESSION)}"
+    if _is_remote(conninfo):
+        return f"{_REPLICATION} {conninfo} options={quote_value(_SESSION)}"
+    return f"application_name=standfast {conninfo} options={quote_value(_SESSION + _UNLOGGED)}"
 
 
 def _run_psql(instance: Instance, script: str, conninfo: str, limit_s: float) -> QueryResult:
