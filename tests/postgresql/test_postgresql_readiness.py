@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
 from tests.contract.agents.postgresql_copies import (
     MARKS,
     WAIT_S_MAX,
@@ -206,3 +207,27 @@ def test_former_primary_whose_wal_ends_in_a_long_incomplete_record_follows(templ
         a.await_rows("1 2")
         assert ReplicaState.SEEDING not in a.states
         b.synchronize(a)
+
+
+@pytest.mark.parametrize("scope", ["alter system", "alter role postgres"])
+def test_standby_whose_replay_holds_up_commits_is_no_link_until_it_continues(
+    template: Path, scope: str
+) -> None:
+    with open_copies(template) as (a, b):
+        a.query(f"{scope} set synchronous_commit = remote_apply", "select pg_reload_conf()")
+        b.follow(a)
+        a.synchronize(b)
+        b.query("select pg_wal_replay_pause()")
+        assert eventually(lambda: b.query("select pg_get_wal_replay_pause_state()") == "paused")
+        with subprocess.Popen(a.build_psql("insert into t values (1)"), user="postgres", cwd="/") as client:
+            try:
+                condition = await_condition(a, ConditionKind.COMMITS_WAITING)
+                assert (condition.blocks_writes, condition.grace_s) == (True, 0)
+                a.give_order(is_primary=True)
+                a.wait_for(lambda _: client.poll() == 0)
+            finally:
+                client.kill()
+        report = a.reach(ReplicaState.PRIMARY)
+        assert (report.links, report.conditions) == ((), ())
+        b.query("select pg_wal_replay_resume()")
+        a.wait_for(lambda report: report.links)

@@ -12,6 +12,7 @@ from standfast.agents.postgresql.instance import Instance, read_text
 from standfast.agents.postgresql.login import LoginOutcome, attempt_login
 from standfast.agents.postgresql.progress import read_stall_timeout_s
 from standfast.agents.postgresql.sql import QUERY_S_MAX
+from standfast.agents.postgresql.stalls import list_blocking_standbys
 from standfast.wire.postgresql_names import derive_standby_name
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport, ReplicaState
 
@@ -31,11 +32,16 @@ _RECEIVER_ERROR = re.compile(
 
 
 def add_service_conditions(instance: Instance, report: ReplicaReport) -> ReplicaReport:
-    """Return the report with the condition that keeps the copy from doing what its order says, if there is one."""
+    """Return the report with the condition that keeps the copy from doing what its order says, if there is one.
+
+    A standby that holds up commits is removed from a primary's links, so that the cluster drops it.
+    """
     condition = None
     with suppress(OperationError, OSError):
         if instance.order.is_primary:
-            condition = _assess_primary(instance, report)
+            blocking = list_blocking_standbys(instance)
+            report = replace(report, links=tuple(link for link in report.links if link.node not in blocking))
+            condition = _assess_primary(instance, report, blocking)
         elif instance.order.may_rebuild:
             condition = _assess_standby(instance, report)
     return replace(report, conditions=(*report.conditions, condition)) if condition else report
@@ -46,7 +52,9 @@ def find_receiver_error(log: str) -> str:
     return " ".join(["", *_RECEIVER_ERROR.findall(log)][-1].split())
 
 
-def _assess_primary(instance: Instance, report: ReplicaReport) -> ReplicaCondition | None:
+def _assess_primary(
+    instance: Instance, report: ReplicaReport, blocking: list[str]
+) -> ReplicaCondition | None:
     if report.state is ReplicaState.UNKNOWN:
         return _assess_login(instance)
     order, setting = instance.order, _STANDBY_NAMES.fullmatch(instance.state.loaded_standby_names)
@@ -56,11 +64,14 @@ def _assess_primary(instance: Instance, report: ReplicaReport) -> ReplicaConditi
     # The cluster itself reports an order that names too few standbys.
     if len(connected) >= int(setting[1]) or len(order.wait_for) < order.wait_count:
         return None
+    text = f"commits wait for synchronous secondaries, and {len(connected)} of {setting[1]} are connected"
+    if awaited := ", ".join(node for node in blocking if node in order.wait_for):
+        text = f"commits with remote_apply wait for the replay on {awaited}"
     return ReplicaCondition(
         kind=ConditionKind.COMMITS_WAITING,
-        text=f"commits wait for synchronous secondaries, and {len(connected)} of {setting[1]} are connected",
+        text=text,
         remedy="see: standfast replica status",
-        grace_s=COMMITS_WAITING_S,
+        grace_s=0 if awaited else COMMITS_WAITING_S,
         blocks_writes=True,
     )
 

@@ -39,8 +39,11 @@ _PRIMARY = f"""
         {_VALID_SLOTS},
         {ALL_SLOTS} as all_slots,
         {sql.HAS_GRANTS} as has_grants,
+        coalesce((select backend_xid::text from pg_stat_get_activity(null) where wait_event = 'SyncRep'
+            order by xact_start limit 1), '') as waiting_commit,
         array(select to_jsonb(s) from (
             select pid, application_name as name, coalesce(flush_lsn - '0/0', 0) as flushed,
+                coalesce(replay_lsn - '0/0', 0) as replayed,
                 (usename = '{sql.ROLE}') is true as has_role, (slot_name = application_name) is true as has_slot,
                 state = 'streaming' as is_streaming, sync_priority > 0 as is_synchronous, {LAG_SECONDS} as lag_s
             from pg_stat_replication left join pg_replication_slots on active_pid = pid where state <> 'startup'
@@ -82,6 +85,7 @@ class Sender(Struct, frozen=True):
     pid: int
     name: str
     flushed: int
+    replayed: int
     has_role: bool
     has_slot: bool
     is_streaming: bool
@@ -105,6 +109,7 @@ class PrimaryView(Struct, frozen=True):
     slots: frozenset[str]
     all_slots: tuple[Slot, ...]
     has_grants: bool
+    waiting_commit: str  # the oldest transaction that waits for a standby, or ""
     senders: tuple[Sender, ...]
     pending_restart: tuple[str, ...]
 

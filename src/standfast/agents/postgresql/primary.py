@@ -32,7 +32,7 @@ from standfast.agents.postgresql.processes import (
 )
 from standfast.agents.postgresql.replay import finish_replay
 from standfast.agents.postgresql.shared_config import publish_config
-from standfast.agents.postgresql.stalls import PromotionWatch, end_stalled_senders
+from standfast.agents.postgresql.stalls import PromotionWatch, end_stalled_senders, track_blocking_standbys
 from standfast.agents.postgresql.timelines import ORIGIN_COMMENT
 from standfast.linux.waiting import poll, wait_until
 from standfast.wire.postgresql_names import derive_standby_name
@@ -211,6 +211,7 @@ def _maintain_server(instance: Instance, view: PrimaryView) -> str:
     """Repair the slots, files and grants, disconnect stalled and foreign synchronous receivers, and return any problem."""
     peers = instance.peers
     end_stalled_senders(instance, view)
+    track_blocking_standbys(instance, view)
     try:
         for pid in _list_foreign_senders(view):
             sql.query(instance, f"select pg_terminate_backend({pid})")

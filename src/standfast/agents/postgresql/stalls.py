@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from standfast.agents import contract
 from standfast.agents.contract import Exit, OperationError
-from standfast.agents.postgresql.instance import Instance, is_recent
+from standfast.agents.postgresql.instance import Instance, is_recent, read_text
 from standfast.agents.postgresql.observation import PrimaryView
 from standfast.agents.postgresql.observer_socket import Findings
 from standfast.agents.postgresql.processes import (
@@ -32,6 +32,7 @@ from standfast.agents.postgresql.progress import (
 )
 from standfast.agents.servers.server_process import find_main_pid
 from standfast.linux.waiting import repeat_until, wait_until
+from standfast.wire.postgresql_names import derive_standby_name
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport
 
 REPORT_S = 10
@@ -40,8 +41,12 @@ MONITOR_INTERVAL_S = 10
 PROBE_S_MAX = 5.0
 STOP_PROBE_S_MAX = 1.0
 SHUTDOWN_S_MAX = 3.0  # of a server whose promotion has stalled
+APPLY_S_MAX = 5.0  # how long a commit may wait for a replay that stands still
 
-_UNCONFIRMED = "unconfirmed"  # the prefix of files in the agent's directory
+# The prefixes of files in the agent's directory.
+_UNCONFIRMED = "unconfirmed"
+_UNAPPLIED = "unapplied"  # it names the waiting commit, or is _BLOCKING
+_BLOCKING = "blocking"
 
 
 class PromotionWatch:
@@ -123,6 +128,39 @@ def end_stalled_senders(instance: Instance, view: PrimaryView) -> None:
                 mark.touch()
             elif not is_recent(mark, read_stall_timeout_s(instance)):
                 terminate_child(instance, pid)
+
+
+def track_blocking_standbys(instance: Instance, view: PrimaryView) -> None:
+    """Record the standbys that have all WAL, but hold up a commit with remote_apply because they do not replay it.
+
+    Such a standby stays recorded until its replay advances, so that the cluster does not add it again after the drop.
+    """
+    marks = {
+        instance.work / f"{_UNAPPLIED}-{sender.name}-{sender.replayed}": sender
+        for sender in view.senders
+        if sender.is_link and sender.replayed < sender.flushed
+    }
+    # If every commit waits for the replay, it does not matter that clients cancel theirs and try again.
+    waiting = view.waiting_commit and (
+        "any" if view.synchronous_commit == "remote_apply" else view.waiting_commit
+    )
+    with suppress(OSError):  # a full disk must not hide the copy's position
+        for outdated in set(instance.work.glob(f"{_UNAPPLIED}-*")).difference(marks):
+            outdated.unlink()
+        for mark, sender in marks.items():
+            if not (waiting and sender.is_synchronous) or read_text(mark) == _BLOCKING:
+                continue
+            if read_text(mark) != waiting:
+                mark.write_text(waiting)
+            elif sender.flushed >= view.position and not is_recent(mark, APPLY_S_MAX):
+                mark.write_text(_BLOCKING)
+
+
+def list_blocking_standbys(instance: Instance) -> list[str]:
+    """Return the nodes that `track_blocking_standbys` has recorded."""
+    marks = instance.work.glob(f"{_UNAPPLIED}-*")
+    names = {mark.name.split("-")[1] for mark in marks if read_text(mark) == _BLOCKING}
+    return [node for node in instance.peers if derive_standby_name(node) in names]
 
 
 def report_stalled_writes(findings: Findings) -> ReplicaReport | None:
