@@ -341,3 +341,21 @@ def test_certificates_of_the_user_do_not_affect_replication_and_an_unused_one_is
 
         a.query("alter system set ssl_cert_file = 'own.crt'", RELOAD)
         assert "no effect while ssl is off" in a.reach(ReplicaState.PRIMARY).problem
+
+
+def test_edits_without_a_reload_survive_a_switchover(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        a.reach(ReplicaState.PRIMARY)
+        b.give_order(source=a.node, may_rebuild=True, is_switchover=True)
+        before = b.reach(ReplicaState.STREAMING).config_digest
+        a.query("alter system set shared_buffers = '9MB'")
+        append(a.config / "postgresql.conf", "work_mem = 7MB")
+        a.give_order(is_primary=True, is_switchover=True)
+        assert before != a.reach(ReplicaState.PRIMARY).config_digest == poll_primary(b).config_digest
+        assert a.query("show work_mem") == b.query("show work_mem") == "4MB"
+        a.call("demote")
+        b.promote()
+        assert b.reach(ReplicaState.PRIMARY).pending_restart == ("shared_buffers",)
+        a.follow(b)
+        assert (b.query("show work_mem"), a.query("show shared_buffers")) == ("7MB", "9MB")

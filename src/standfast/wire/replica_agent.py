@@ -154,6 +154,7 @@ class ReplicaReport(Struct, frozen=True, kw_only=True, omit_defaults=True):
     has_drifted: bool = False  # the server's setting is not the one that the agent made last
 
     is_preparing: bool = False  # a switchover should wait: for the primary's checkpoint, or a standby
+    config_digest: str = ""  # of the shared files; a switchover waits until the standbys have the primary's
 
     # The replication slots of other tools: on the primary all, and on a standby those that its promotion would keep.
     slots: Annotated[tuple[str, ...], Meta(max_length=SLOTS_MAX)] = ()

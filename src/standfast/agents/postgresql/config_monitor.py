@@ -16,7 +16,7 @@ from standfast.agents.postgresql.file_settings import (
     select_settings_file,
 )
 from standfast.agents.postgresql.instance import Instance
-from standfast.agents.postgresql.shared_config import read_refusal
+from standfast.agents.postgresql.shared_config import hash_bundle, read_refusal
 from standfast.agents.postgresql.start_fallback import read_start_failure, restore_withheld_files
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport, ReplicaState
 
@@ -47,11 +47,12 @@ def add_config_conditions(instance: Instance, report: ReplicaReport) -> ReplicaR
     """Validate the configuration files of a server that answers, and add what is wrong to its report."""
     if report.state not in _ANSWERING:
         return report
-    conditions, note = list(report.conditions), ""
+    conditions, note, digest = list(report.conditions), "", ""
     enforced = settings.list_enforced_names(instance) if report.pending_restart else set()
     with suppress(OperationError, OSError):
         conditions += _list_invalid_files(instance, report.state)
     with suppress(OperationError, OSError):
+        digest = hash_bundle(instance) if instance.order.is_switchover else ""
         conditions += _list_fallbacks(instance)
         note = _describe_unused_certificate(instance)
         if report.state is ReplicaState.PRIMARY and instance.order.is_primary:
@@ -59,6 +60,7 @@ def add_config_conditions(instance: Instance, report: ReplicaReport) -> ReplicaR
     return structs.replace(
         report,
         conditions=tuple(conditions),
+        config_digest=digest,
         pending_restart=tuple(one for one in report.pending_restart if one not in enforced),
         problem=report.problem or ("" if conditions else note),
     )

@@ -5,6 +5,7 @@ it, and secondaries poll it. A name in the bundle is absolute, or relative to th
 an included directory ends with a slash.
 """
 
+import hashlib
 import os
 import re
 from collections.abc import Mapping, Sequence
@@ -28,6 +29,7 @@ Changes = dict[str, str | None]
 
 _MAIN = "postgresql.conf"
 _HAS_INCLUDES = ""  # a name that the bundles of release 580965e1 lack; they have only conf.d
+_NOT_LOADED = b"not loaded"  # its value while the primary has not loaded the files
 _REFUSAL = "refused-config"
 _CONF_D = re.compile(r"conf\.d/[^/\0]+(?<!\.local)\.conf")
 _PRIMARY_BUNDLE = f"""
@@ -36,7 +38,10 @@ _PRIMARY_BUNDLE = f"""
 
 
 def publish_config(instance: Instance, loaded_at: float) -> None:
-    """Publish the primary's files once it has loaded them, unless they are invalid. Raises OperationError."""
+    """Publish the primary's files unless they are invalid. Raises OperationError.
+
+    Files that it has not loaded yet are published too, because its successor's would otherwise replace them.
+    """
     paths = {name: _locate_file(instance, name) for name in _list_fixed_names(instance)}
     files = {name: read_text(path) for name, path in paths.items() if path.exists()}
     for name in files:
@@ -46,10 +51,11 @@ def publish_config(instance: Instance, loaded_at: float) -> None:
     except OperationError:  # the report names the file
         return
     encoded = {_check_name(name): os.fsencode(text) for name, text in files.items()}
-    bundle = json.encode(encoded | {_HAS_INCLUDES: b""}).decode()
+    is_newer = any(
+        _locate_file(instance, name).stat().st_mtime > loaded_at for name in files if name[-1] != "/"
+    )
+    bundle = json.encode(encoded | {_HAS_INCLUDES: _NOT_LOADED if is_newer else b""}).decode()
     if bundle == read_text(instance.data / BUNDLE):
-        return
-    if any(_locate_file(instance, name).stat().st_mtime > loaded_at for name in files if name[-1] != "/"):
         return
     if len(bundle) > JSON_BYTES_MAX:
         raise OperationError(Exit.GENERIC, "the configuration files exceed 3 MiB")
@@ -58,17 +64,18 @@ def publish_config(instance: Instance, loaded_at: float) -> None:
 
 
 def receive_config(instance: Instance, bundle: bytes) -> bool:
-    """Install and load the primary's files if this copy can load them. Return whether one has changed."""
+    """Install the primary's files if they are valid here, and load them once it has. Return whether one has changed."""
     if not bundle:
         return False
     try:
-        has_changed = _install_valid_files(instance, parse_bundle(os.fsdecode(bundle)))
+        files = parse_bundle(os.fsdecode(bundle))
+        has_changed = _install_valid_files(instance, files)
     except (OperationError, OSError) as error:
         update_file(instance.work / _REFUSAL, str(error))
         return False
-    update_file(instance.data / BUNDLE, os.fsdecode(bundle))
+    is_new = update_file(instance.data / BUNDLE, os.fsdecode(bundle))
     (instance.work / _REFUSAL).unlink(missing_ok=True)
-    if has_changed:
+    if (has_changed or is_new) and files.get(_HAS_INCLUDES) != _NOT_LOADED:
         settings.reload_settings(instance)
     return has_changed
 
@@ -81,6 +88,11 @@ def fetch_config(instance: Instance, nodes: Sequence[str]) -> bool:
             if bundle := sql.query(instance, select, conninfo=sql.build_conninfo(instance, node)):
                 return receive_config(instance, bytes.fromhex(bundle))
     return False
+
+
+def hash_bundle(instance: Instance) -> str:
+    """Return a digest of the files that this copy has last published or installed."""
+    return hashlib.sha256(os.fsencode(read_text(instance.data / BUNDLE))).hexdigest()[:16]
 
 
 def read_refusal(instance: Instance) -> str:
@@ -166,7 +178,7 @@ def _read_tree(instance: Instance, changes: Changes) -> tuple[dict[str, str], li
 
 
 def _apply_changes(instance: Instance, changes: Changes) -> None:
-    """Write the files, includes first, and delete last. The first version of each file is kept."""
+    """Write the files, includes first, and delete last. The first and the previous version of each are kept."""
     (instance.config.parent / "conf.d").mkdir(parents=True, exist_ok=True)
     for name in sorted(changes, key=lambda name: (changes[name] is None, name in {_MAIN, HBA, IDENT}, name)):
         path, text, old = _locate_file(instance, name), changes[name], _read_file(instance, name)
@@ -176,8 +188,8 @@ def _apply_changes(instance: Instance, changes: Changes) -> None:
             path.mkdir(parents=True, exist_ok=True)
             continue
         original = instance.work / f"original-{path.name}"
-        if old is not None and not original.exists():
-            update_file(original, old)
+        if old is not None:
+            update_file(instance.work / f"replaced-{path.name}" if original.exists() else original, old)
         if text is None:
             path.unlink()
         else:

@@ -143,6 +143,7 @@ FIELDS_SINCE: dict[str, int] = {
     "ReplicaReport.slots": 4,
     "ReplicaReport.missing_slots": 4,
     "ReplicaReport.unreachable": 5,
+    "ReplicaReport.config_digest": 6,
     "StandbyLink.lag_s": 5,
     "FenceDomain.device_changes": 4,
     "FenceDaemon.power_probe": 4,

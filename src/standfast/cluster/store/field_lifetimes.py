@@ -263,7 +263,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "Promotion": _declare(STORED, "term node time_s timeline position is_forced"),
     "ReplicaReported": _declare(_REPORT, "service key report lost"),
     "ReplicaReport": {
-        **_declare(_REPORT, "state identity data_id history position replay_lag links"),
+        **_declare(_REPORT, "state identity data_id history position replay_lag links config_digest"),
         **_declare(_REPORT, "has_passed_barrier has_drifted progress pending_restart problem conditions"),
         **_declare(_REPORT, "is_preparing slots missing_slots unreachable has_unlogged_data unlogged_tables"),
     },

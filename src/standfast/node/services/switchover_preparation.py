@@ -10,17 +10,19 @@ from collections.abc import Callable
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.orders import build_order
+from standfast.cluster.replication.releases import reset_newer_protocol_fields
 from standfast.cluster.services.service_order import get_dependency_graph
 from standfast.cluster.state import ClusterState
-from standfast.conf.instances import make_primary_name
+from standfast.conf.instances import get_configured_name, make_primary_name
 from standfast.ids import ServiceName
 from standfast.node.services.all_services import LocalServiceManager
+from standfast.services.state.record import Goal
 from standfast.wire.protocol_versions import REPLICA_CONDITIONS_SINCE
 from standfast.wire.replica_agent import ReplicaOrder, ReplicaReport, ReplicaState
 from standfast.wire.replica_slots import has_seen_slots
 
 PREPARE_S_MAX = 60.0  # afterwards the switchover proceeds unprepared
-TRANSFER_S_MAX = 5.0  # of this time, for the standbys' last transfer of slots
+TRANSFER_S_MAX = 5.0  # of this time, for the standbys' last transfer of slots and configuration files
 POLL_S = 0.1  # the first interval between two calls of the agent
 POLL_S_MAX = 1.0
 BACKOFF = 1.3
@@ -49,12 +51,32 @@ class SwitchoverPreparer:
                 self._preparations[clone] = self._loop.create_future()
                 self._services.tasks.create_task(self._prepare(clone, self._preparations[clone]))
             awaited.append(self._preparations[clone])
+        if self._awaits_publication(service):
+            awaited.append(self._services.tasks.create_task(self._await_publication(service)))
         return [one for one in awaited if not one.done()]
 
     def handle_state_change(self) -> None:
         """End the preparations whose switchover is over, or has become a failover."""
         for clone in [name for name in self._preparations if self._find_order(name) is None]:
             self._preparations.pop(clone).cancel()
+
+    def _awaits_publication(self, copy: ServiceName) -> bool:
+        """Return True for a secondary that is to restart, until the primary's agent has run after the request.
+
+        That call publishes the configuration files, which may have been edited a moment ago.
+        """
+        state, clone = self._get_participant().session.state, get_configured_name(copy)
+        if state is None or clone not in state.replicas or (record := state.service(copy)) is None:
+            return False
+        view = CloneView(state, clone)
+        is_restart = record.intent is not None and record.intent.goal is Goal.RESTART
+        has_reported = view.owner in view.select_current_reports(state.replicas[clone])
+        return is_restart and view.is_promoted and view.owner in view.running and not has_reported
+
+    async def _await_publication(self, copy: ServiceName) -> None:
+        deadline_s = self._loop.time() + TRANSFER_S_MAX
+        while self._awaits_publication(copy) and self._loop.time() < deadline_s:
+            await asyncio.wait([self._loop.create_future()], timeout=POLL_S)
 
     def _find_order(self, clone: ServiceName) -> ReplicaOrder | None:
         """Return the order of a local primary whose switchover is planned."""
@@ -77,7 +99,7 @@ class SwitchoverPreparer:
             report = await self._await_agent(clone, ended)
             deadline_s = self._loop.time() + TRANSFER_S_MAX
             while report and not ended.done() and self._loop.time() < deadline_s:
-                if self._have_standbys_seen_slots(clone, report):
+                if self._are_standbys_prepared(clone, report):
                     break
                 await asyncio.wait([ended], timeout=POLL_S)
         finally:
@@ -97,13 +119,17 @@ class SwitchoverPreparer:
             pause_s = min(pause_s * BACKOFF, POLL_S_MAX)
         return None
 
-    def _have_standbys_seen_slots(self, clone: ServiceName, primary: ReplicaReport) -> bool:
+    def _are_standbys_prepared(self, clone: ServiceName, primary: ReplicaReport) -> bool:
         state = self._get_participant().session.state
         if state is None or state.protocol < REPLICA_CONDITIONS_SINCE or clone not in state.replicas:
             return True
+        digest = reset_newer_protocol_fields(primary, state.protocol).config_digest
         reports = (fact.report for fact in state.replicas[clone].reports.values())
         standbys = (one for one in reports if one.state is ReplicaState.STREAMING)
-        return all(has_seen_slots(one, primary) and not one.is_preparing for one in standbys)
+        return all(
+            has_seen_slots(one, primary) and not one.is_preparing and one.config_digest == digest
+            for one in standbys
+        )
 
 
 def _list_clients(state: ClusterState, clone: ServiceName) -> set[ServiceName]:
