@@ -21,6 +21,7 @@ from tests.contract.agents.postgresql_copies import (
 from tests.postgresql.test_postgresql_environments import find_free_port
 from tests.support.waiting import eventually
 
+from standfast.agents.contract import WARNING
 from standfast.agents.postgresql.observation import BUNDLE
 from standfast.agents.postgresql.sql import AGENT_ROLE
 from standfast.wire.replica_agent import ConditionKind, ReplicaReport, ReplicaState
@@ -166,7 +167,8 @@ def test_start_falls_back_to_the_last_files_that_worked(template: Path, layout: 
         a.reach(ReplicaState.PRIMARY)
         append(hba, "nonsense")
         assert "pg_hba.conf is invalid" in describe(a.reach(ReplicaState.PRIMARY), INVALID)
-        assert "last configuration that worked" in restart(a)
+        output = restart(a)
+        assert ("last configuration that worked" in output, WARNING in output) == (True, False)
         a.promote()
         assert hba.read_text() == f"{valid}nonsense\n"
         assert "newest" in (a.work / "snapshots/pg_hba.conf").read_text()

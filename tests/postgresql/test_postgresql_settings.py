@@ -46,6 +46,10 @@ def test_only_settings_with_which_the_server_works_are_written(template: Path) -
             primary.run(DataAction.WRITE_SETTINGS, settings={"pg_stat_statements.track": "some"})
         assert file.read_text() == before
 
+        primary.copy.write_include("a.local.conf", "work_mem = 5MB\njit = off\n")
+        facts = primary.run(DataAction.CHECK_SETTINGS, settings={"work_mem": "6MB", "jit": "off"}).settings
+        assert facts.local_files == {"work_mem": str(primary.copy.config / "conf.d/a.local.conf")}
+
         settings = {"app.note": "it's \\n", "app.password": "hidden"}
         assert "hidden" not in str(primary.run(DataAction.WRITE_SETTINGS, settings=settings))
         eventually(

@@ -311,3 +311,10 @@ def test_election_bypasses_a_node_that_cannot_run_agents_only_if_nothing_is_lost
         )
         state = update_replica_sets(apply_replica_report(state, fact, nodeid))
     assert list(state.replicas["service:s0"].scores) == candidates
+
+
+def test_fallback_to_earlier_files_is_one_problem_and_ends_a_restart():
+    kinds = ConditionKind.CONFIG_INVALID, ConditionKind.CONFIG_FALLBACK
+    conditions = (ReplicaCondition(kind=kind, text="a typo", remedy="correct it") for kind in kinds)
+    run = Run(3, "node2", *conditions, faults=[Ask(1, Operation.RESTART, 0, None)])
+    assert (len(run.problems), run.promoted, run.answers[0].code) == (1, [1], Code.FAIL)

@@ -42,8 +42,11 @@ _STATES: dict[str, str] = {
 def find_condition_problems(replica: ReplicaStatus, running: Collection[str]) -> Iterator[Problem]:
     """Yield a problem for each condition of the copies on the nodes `running`."""
     for copy in replica.copies:
-        for condition in copy.report.conditions if copy.report and copy.node in running else ():
-            yield _build_problem(replica.service, copy.node, condition)
+        conditions = copy.report.conditions if copy.report and copy.node in running else ()
+        is_invalid = any(condition.kind == ConditionKind.CONFIG_INVALID for condition in conditions)
+        for condition in conditions:
+            if not (is_invalid and condition.kind == ConditionKind.CONFIG_FALLBACK):  # only its consequence
+                yield _build_problem(replica.service, copy.node, condition)
 
 
 def find_slow_switchover(status: Status, replica: ReplicaStatus) -> Iterator[Problem]:

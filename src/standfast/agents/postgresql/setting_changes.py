@@ -18,7 +18,7 @@ from msgspec import json, structs
 
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import config_snapshots, layout, settings, sql
-from standfast.agents.postgresql.config_includes import BYTES_MAX, join_lines
+from standfast.agents.postgresql.config_includes import BYTES_MAX, LOCAL_SUFFIX, join_lines
 from standfast.agents.postgresql.file_settings import AUTOMATIC, describe_settings_error, expand_settings_file
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text, update_file
 from standfast.conf.redact import redact_arguments
@@ -67,6 +67,9 @@ def perform_step(instance: Instance, step: ReplaceData) -> SettingFacts:
         values=_mask_values(parse_values(read_text(instance.data / AUTOMATIC))),
         changes=tuple(structs.replace(one, needs_restart=one.name in restart_names) for one in changes),
         history=_read_history(instance),
+        local_files=_map_local_files(instance, step.settings)
+        if step.action is DataAction.CHECK_SETTINGS
+        else {},
     )
 
 
@@ -106,6 +109,17 @@ def _list_changes(instance: Instance, wanted: Settings) -> list[SettingChange]:
     old, new = _mask_values(values), _mask_values(wanted)
     changed = (name for name, value in wanted.items() if values.get(name) != value)
     return [SettingChange(name=name, old=old.get(name), new=new.get(name)) for name in changed]
+
+
+def _map_local_files(instance: Instance, wanted: Settings) -> dict[str, str]:
+    """Return the node's own file for each wanted setting to which such a file gives another value."""
+    return {
+        name: str(line.path)
+        for line in expand_settings_file(instance.config)
+        if str(line.path).endswith(LOCAL_SUFFIX)
+        for name, value in parse_values(line.text).items()
+        if wanted.get(name) not in {None, value}
+    }
 
 
 def _read_history(instance: Instance) -> tuple[SettingChange, ...]:

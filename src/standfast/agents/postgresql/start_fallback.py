@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, warn
+from standfast.agents.contract import Exit, OperationError, log_line
 from standfast.agents.postgresql import config_snapshots as snapshots
 from standfast.agents.postgresql import settings
 from standfast.agents.postgresql.access_rules import HBA, IDENT, locate_access_files
@@ -40,14 +40,16 @@ def start_with_fallback(instance: Instance, out: TextIO, start: Callable[[], Non
         fetch_config(instance, (order.source,))
     failure = _try_start(instance, start, "")
     if failure and fetch_config(instance, instance.peers):
-        warn(out, f"PostgreSQL does not start, so this copy takes the primary's configuration: {failure}")
+        log_line(out, f"PostgreSQL does not start, so this copy takes the primary's configuration: {failure}")
         failure = _try_start(instance, start, "")
     if failure is None:
         (instance.work / _FAILURE).unlink(missing_ok=True)
         return
     for kind in _list_fallbacks(instance):
         if _try_start(instance, start, kind) is None:
-            warn(out, f"PostgreSQL has started with the last configuration that worked, because: {failure}")
+            log_line(
+                out, f"PostgreSQL has started with the last configuration that worked, because: {failure}"
+            )
             update_file(instance.work / _FAILURE, f"{_hash_files(instance)}\n{failure}")
             return
     raise failure

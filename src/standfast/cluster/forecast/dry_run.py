@@ -278,11 +278,11 @@ class DryRunCluster:
         cached, self._services = self._services, None
         with DefectBoundary(SCHEDULING):
             self._services = update_context_cache(self.state, self.now_ms, cached)
-            if (
-                unserving := self._services.situation.unserving_copies
-            ):  # outstanding checks are assumed to pass
-                failed = {name: failure for name, failure in unserving.items() if failure}
-                situation = replace(self._services.situation, unserving_copies=failed)
+            situation = self._services.situation
+            if situation.unserving_copies or situation.fallback_copies:
+                # Outstanding checks are assumed to pass, and restarted copies to load their files.
+                failed = {name: failure for name, failure in situation.unserving_copies.items() if failure}
+                situation = replace(situation, unserving_copies=failed, fallback_copies={})
                 self._services = replace(self._services, situation=situation)
         proposals = decide(self.state, view, synced[0], self.now_ms, self._services)
         if not is_reconciled and not _has_only_placements(proposals):

@@ -7,14 +7,14 @@ from standfast.cluster.replicas.promotion_rule import has_final_position, join_n
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaSet
 from standfast.cluster.services.stop_obstacles import iter_record_obstacles
 from standfast.cluster.state import ClusterState
-from standfast.conf.instances import get_configured_name
+from standfast.conf.instances import get_configured_name, make_copy_name
 from standfast.conf.policy_model import ReplicationPolicy
 from standfast.ids import NodeId, ServiceName
 from standfast.services.clones.standby_condition import StandbyCondition
 from standfast.wire.control.objections import Objection
 from standfast.wire.protocol_versions import REPLICA_CONDITIONS_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
-from standfast.wire.replica_agent import ReplicaState
+from standfast.wire.replica_agent import ConditionKind, ReplicaState
 from standfast.wire.replica_stalls import describe_stall
 
 
@@ -32,6 +32,17 @@ def find_stall(replicas: ReplicaSet, node: str) -> str:
     """Return why a copy of `assess_standbys` will not catch up unaided, with a remedy, or "" if it may."""
     record, fact = replicas.record, replicas.reports.get(node)
     return describe_stall(fact.report) if record and fact and record.primary.node != node else ""
+
+
+def index_fallback_copies(state: ClusterState) -> dict[ServiceName, str]:
+    """Return the copies that run with earlier configuration files, each with the cause and a remedy."""
+    return {
+        make_copy_name(clone, node): f"{condition.text}; {condition.remedy}"
+        for clone, replicas in state.replicas.items()
+        for node, fact in replicas.reports.items()
+        for condition in fact.report.conditions
+        if condition.kind == ConditionKind.CONFIG_FALLBACK
+    }
 
 
 def find_missing_successor(state: ClusterState, nodeid: NodeId) -> Reason:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from standfast.cluster.attributes.values import build_placement_attributes
 from standfast.cluster.impairment import find_epoch_obstacle, index_agent_shortages, index_impairments
 from standfast.cluster.maintenance.freeze_requests import list_scheduler_requests
+from standfast.cluster.replicas.availability import index_fallback_copies
 from standfast.cluster.replicas.replica_set import ReplicaSet
 from standfast.cluster.services.copy_checks import index_stale_secondaries, index_unserving_copies
 from standfast.cluster.services.failback_delay import index_membership_times_ms
@@ -190,6 +191,7 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
         start_obstacle=find_epoch_obstacle(state),
         stop_obstacles=index_stop_obstacles(state),
         unserving_copies=unserving,
+        fallback_copies=index_fallback_copies(state),
         node_obstacles=index_agent_shortages(state),
     )
 

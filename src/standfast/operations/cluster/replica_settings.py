@@ -63,7 +63,13 @@ class ChangeSettings(Struct, frozen=True, kw_only=True):
             action=DataAction.CHECK_SETTINGS, parameters=database.parameters, settings=self.settings
         )
         own = replacement.run_step(context, primary, step).settings
-        others = [one.settings for one in replacement.run_on_nodes(context, secondaries, step).values()]
+        checked = replacement.run_on_nodes(context, secondaries, step)
+        facts = {primary: own} | {node: result.settings for node, result in checked.items()}
+        for node, found in facts.items():
+            for name, path in found.local_files.items():
+                context.reporter.warn(
+                    f"this overrides {name} in {path} on {node}; to undo it, run: standfast replica set --reset {name}"
+                )
         for copy in database.clone.copies if own.changes else ():
             if copy.node not in (primary, *secondaries):
                 context.reporter.warn(
@@ -76,7 +82,7 @@ class ChangeSettings(Struct, frozen=True, kw_only=True):
             primary=primary,
             secondaries=secondaries,
             edits=own.changes,
-            history=merge_history(*(change for one in (own, *others) for change in one.history)),
+            history=merge_history(*(change for one in facts.values() for change in one.history)),
         )
 
     def execute(self, context: ClusterContext, plan: SettingsPlan) -> ClusterResult:

@@ -269,6 +269,10 @@ def _restart_next_copy(request: ServiceRequest, copies: CopySet, decide: Decide)
         text = f"it failed after its restart: {broken.because}{effect}"
         return answer_request(request, Code.FAIL, _attribute(broken.name, text))
     restarted = [copy for copy in copies.started if copy.name in done]
+    for copy in restarted if remaining else ():
+        if fallback := copies.context.fallback_copies.get(copy.name):
+            text = f"{fallback}; the remaining copies were not restarted"
+            return answer_request(request, Code.FAIL, _attribute(copy.name, text))
     if lagging := copies.list_unserving_copies(restarted) + copies.list_lagging_standbys(
         restarted if remaining else ()
     ):

@@ -51,6 +51,7 @@ class SchedulerContext(Struct, frozen=True, kw_only=True):
     start_obstacle: Reason = NO_REASON  # why services can start only where they have just run
     stop_obstacles: Mapping[ServiceName, Reason] = {}  # why a stop would cause a lasting outage
     node_obstacles: Mapping[NodeId, Reason] = {}  # why a node can start nothing
+    fallback_copies: Mapping[ServiceName, str] = {}  # why each runs with earlier configuration files
     unserving_copies: Mapping[
         ServiceName, str
     ] = {}  # why a copy's own endpoint fails; "" while it may warm up

@@ -32,6 +32,7 @@ class SettingFacts(Struct, frozen=True, kw_only=True, omit_defaults=True):
     values: dict[str, str] = {}
     changes: tuple[SettingChange, ...] = ()  # that the step's settings would still make
     history: tuple[SettingChange, ...] = ()
+    local_files: dict[str, str] = {}  # by setting of the step: the file of this node whose value it overrides
 
 
 def merge_history(*changes: SettingChange) -> tuple[SettingChange, ...]:
