@@ -361,3 +361,21 @@ def test_edits_without_a_reload_survive_a_switchover(template: Path) -> None:
         assert b.reach(ReplicaState.PRIMARY).pending_restart == ("shared_buffers",)
         a.follow(b)
         assert (b.query("show work_mem"), a.query("show shared_buffers")) == ("7MB", "9MB")
+
+
+@pytest.mark.parametrize("layout", ["debian", "redhat"])
+def test_crashed_primary_that_is_started_manually_acknowledges_no_commit(template: Path, layout: str) -> None:
+    with open_copies(template, 1, layout) as (a,):
+        control = f"{a.bindir}/pg_ctl", f"-D{a.data}", f"-l{a.folder}/log"
+        options = f"-o-p15432 -h{a.node} --config_file={a.config}/postgresql.conf"
+        run_as_postgres(*control, "stop", "-mimmediate")
+        run_as_postgres(*control, "start", options)
+        with subprocess.Popen(a.build_psql("insert into t values (1)"), user="postgres", cwd="/") as client:
+            waiting = "select count(*) from pg_stat_activity where wait_event = 'SyncRep'"
+            eventually(lambda: client.poll() is not None or a.query(waiting) == "1")
+            a.call("stop")
+        assert client.returncode
+
+        (a.data / "standby.signal").unlink()  # the return to a single server
+        run_as_postgres(*control, "start", options)
+        assert a.query("show synchronous_standby_names") == ""

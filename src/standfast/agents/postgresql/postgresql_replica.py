@@ -198,6 +198,8 @@ def _stop_in_order(instance: Instance, out: TextIO) -> None:
         if was_started and instance.read_control_file().identity:
             update_file(instance.data / "standby.signal", "")
             instance.refresh_data_id()
+        if instance.is_standby() or instance.is_empty():
+            settings.locate_guard(instance).unlink(missing_ok=True)
 
 
 def _check_status(instance: Instance, _out: TextIO) -> None:

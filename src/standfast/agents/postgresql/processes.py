@@ -69,6 +69,7 @@ def start_standby(instance: Instance, out: TextIO) -> None:
         )
     (instance.work / DEFERRED_MARK).unlink(missing_ok=True)
     _prepare_wal(instance, out)
+    settings.write_guard(instance)
     start_with_fallback(instance, out, lambda: _launch_standby(instance, out))
 
 
