@@ -1,5 +1,6 @@
 """What the clients of a virtual IP see when it leaves a node."""
 
+import errno
 import subprocess
 import sys
 from contextlib import contextmanager
@@ -85,3 +86,23 @@ def test_real_server_for_direct_routing_keeps_its_connections(link: Cable) -> No
         assert ask("connect") == "ok"
         assert link.node.agent("ip", "stop", address=VIP).returncode == 0
         assert (ask("read"), has_resetter(link)) == ("TimeoutError", False)
+
+
+def test_client_that_has_missed_the_announcement_is_still_refused(link: Cable) -> None:
+    script = f"""if True:
+        import ipaddress, socket, sys
+        from standfast.agents.network.arp_packets import build_arp_announcements
+        frame = build_arp_announcements(bytes([2] * 6), ipaddress.ip_address("{VIP}"))[0]
+        raw, client = socket.socket(socket.AF_PACKET, socket.SOCK_RAW), socket.socket()
+        client.settimeout(0.95)
+        print(socket.socket().connect_ex(("{VIP}", 8080)), flush=True)
+        sys.stdin.read()
+        raw.sendto(frame, ("eth0", 0))
+        sys.exit(client.connect_ex(("{VIP}", 8080)))
+    """
+    link.node.agent("ip", "start", address=VIP)
+    words = [*link.peer.enter, sys.executable, "-c", script]
+    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:
+        assert client.stdout.readline()
+        link.node.agent("ip", "stop", address=VIP)
+    assert client.returncode == errno.ECONNREFUSED

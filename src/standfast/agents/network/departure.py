@@ -20,6 +20,7 @@ from standfast.agents.network.neighbours import FilterSteps, attach_filter
 from standfast.linux.netlink_messages import RTM_NEWADDR, RTMGRP_IFADDR, parse_local_address, parse_messages
 
 RESET_S_MAX = 3.0  # longer than a switchover; afterwards the address is simply absent
+LINGER_S = 0.1  # after the announcement, for segments that were sent before their client had seen it
 RESETTER_NAME = "vip-resetter"  # the process, as ps shows it
 
 _ALL_PROTOCOLS = 3
@@ -105,7 +106,7 @@ def _refuse_connections(link: socket.socket, additions: socket.socket, address: 
         elif readable:
             frame, (_, ethertype, direction, *_) = link.recvfrom(_FRAME_BYTES)
             if direction != socket.PACKET_OUTGOING and arp_packets.is_announcement(frame, address.packed):
-                return
+                deadline_s = min(deadline_s, time.monotonic() + LINGER_S)
             is_for_this_node = direction == socket.PACKET_HOST and ethertype == carrier
             if is_for_this_node and (reset := tcp_resets.build_reset(frame, address)):
                 link.send(reset)
