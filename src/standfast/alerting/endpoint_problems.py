@@ -77,4 +77,6 @@ def _choose_advice(row: ServiceStatus, endpoint: EndpointStatus) -> str:
         advice, operation = path, "move"
     if endpoint.recoveries:
         return f"it has already been recovered, so {advice}, then run: standfast service cleanup {name}"
+    if operation == "move" and endpoint.leader:
+        name = quote(shorten_service_name(endpoint.leader))
     return advice if row.is_copy else f"{advice}, or run: standfast service {operation} {name}"

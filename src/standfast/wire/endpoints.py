@@ -76,6 +76,7 @@ class EndpointStatus(Struct, frozen=True, kw_only=True):
     target: str  # without credentials, query or arguments
     condition: str  # an EndpointCondition
     checks: tuple[EndpointCheck, ...]  # the owner's first
+    leader: str = ""  # the service that decides on which node the endpoint's own one runs
     recoveries: int = 0  # of its service, unless it has answered for an hour since
     checks_replication: bool = False
 

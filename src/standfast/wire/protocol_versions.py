@@ -81,6 +81,7 @@ UNPROVEN_SINCE = (
 SERVES_ALONE_SINCE = 6  # after a two-node split, a node that runs only copies yields to one that runs more
 ROLLBACK_SINCE = 6  # a rollback restores decisions, and spares the instances that never applied the change
 REPLICATION_CHECK_SINCE = 6  # an endpoint can check the replication of a secondary
+CUT_OFF_PRIMARY_SINCE = 6  # a primary that answers only locally keeps its last standbys, and is replaced
 COPY_RESULTS_SINCE = 6  # the endpoint results of a copy are void once it has applied a change
 OUTLET_TRUST_SINCE = (
     6  # distrust belongs to a plug and address, and covers a requester that switched itself off

@@ -77,4 +77,5 @@ class ReplicaSet(Struct, frozen=True, kw_only=True):
     discards: tuple[DataCopy, ...] = ()  # to be reseeded
     scores: dict[str, int] = {}
     ready_followers: tuple[str, ...] = ()  # the record's followers within the lag limit, which have no score
+    is_cut_off: bool = False  # neither clients nor standbys reach the primary, so its setting is kept
     obstacle: Reason = NO_REASON  # why the election has no candidate

@@ -14,6 +14,7 @@ from standfast.cluster.replicas.conditions import (
     select_fastest_candidates,
     select_slot_holders,
 )
+from standfast.cluster.replicas.cut_off import elect_after_cut_off, is_primary_cut_off, list_successors
 from standfast.cluster.replicas.promotion_rule import (
     Election,
     elect_by_comparison,
@@ -54,6 +55,8 @@ def update_replica_sets(state: ClusterState, joiners: Collection[Joiner] = ()) -
             state = load_record(state, name, joiners)
         view = CloneView(state, name)
         state = put_replica_set(state, name, _drop_obsolete_entries(state.replicas[name], view))
+        if (is_cut_off := is_primary_cut_off(state, view)) != state.replicas[name].is_cut_off:
+            state = put_replica_set(state, name, replace(state.replicas[name], is_cut_off=is_cut_off))
         if may_write_record(state) and state.maintenance is None:
             state = _advance_record(state, view)
         state = put_replica_set(state, name, _update_scores(state, view))
@@ -134,7 +137,8 @@ def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
         selected = record_changes.select_standbys(record, replicas.reports, view.running, view.settings)
         selected = [copy for copy in selected if copy not in replicas.discards]
         selected = omit_unpromotable_standbys(selected, replicas.reports, view.settings)
-        record = record_changes.change_setting(record, selected, view.settings)
+        if not replicas.is_cut_off:
+            record = record_changes.change_setting(record, selected, view.settings)
     elif replicas.is_electing and reports.keys() - {record.primary.node}:
         record = replace(record, is_sole=False)
     # A record that was read from a disk may be on that disk only.
@@ -195,6 +199,8 @@ def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
     expected += [node for node, copy in view.copies.items() if copy.intent and node not in reports]
     if record is None or not replicas.is_verified or not record.identity:
         election = elect_by_comparison(view.nodes, reports, state.protocol)
+    elif replicas.is_cut_off:
+        election = elect_after_cut_off(record, reports)
     else:
         accepts_loss = view.settings.policy is ReplicationPolicy.ASYNC and record.primary.node not in expected
         election = elect_by_record(record, reports, accepts_loss=accepts_loss and not silent)
@@ -208,6 +214,8 @@ def _score_for_switchover(replicas: ReplicaSet, view: CloneView) -> dict[str, in
     record = replicas.record
     if view.owner is None or record is None or record.primary.node != view.owner:
         return {}
+    if replicas.is_cut_off:
+        return dict.fromkeys((view.owner, *list_successors(replicas, record)), 1)
     ready = (
         copy
         for copy in _list_caught_up(replicas, view)

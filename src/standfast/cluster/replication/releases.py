@@ -98,6 +98,7 @@ FIELDS_SINCE: dict[str, int] = {
     "ReplicaReport.has_unlogged_data": 5,
     "ReplicaReport.unlogged_tables": 5,
     "ReplicaSet.ready_followers": 5,
+    "ReplicaSet.is_cut_off": 6,
     "Replication.nosync": 5,
     "Replication.noread": 5,
     "change-replica.identity": 4,

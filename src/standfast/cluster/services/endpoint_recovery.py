@@ -9,15 +9,17 @@ from standfast.cluster.fencing.offline_nodes import list_pending_victims
 from standfast.cluster.services.endpoints import (
     EndpointVerdict,
     build_endpoint_status,
+    find_leader,
     judge_endpoints,
     list_endpoint_statuses,
 )
 from standfast.cluster.services.guest_disks import index_paused_guests
 from standfast.cluster.state import ClusterState, MemberStatus
-from standfast.conf.instances import get_configured_name, is_copy, make_copy_prefix
+from standfast.conf.instances import get_configured_name, is_copy, make_copy_prefix, make_primary_name
 from standfast.conf.model import Cluster, Recovery
 from standfast.conf.policy_model import OnFail
 from standfast.ids import ServiceName
+from standfast.services.clones.primaries import find_promotion_obstacle
 from standfast.services.dependencies import build_dependency_graph, is_available, iter_dependencies
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import index_endpoints, index_instances
@@ -31,12 +33,16 @@ from standfast.wire.reasons import ReasonCode
 
 
 def propose_endpoint_recovery(state: ClusterState, context: SchedulerContext) -> tuple[Stop, ...]:
-    """Return the decision to recover one instance, or nothing. It waits while the membership is unsettled."""
+    """Return the decisions that recover one instance, or nothing. It waits while the membership is unsettled."""
     names = _list_recoverable_instances(state.config)
-    if not names or state.locked or state.halt is not None or list_pending_victims(state):
+    cut_off = [make_primary_name(name) for name, replicas in state.replicas.items() if replicas.is_cut_off]
+    if not (names or cut_off) or state.locked or state.halt is not None or list_pending_victims(state):
         return ()
     if any(member.status is not MemberStatus.ONLINE for member in state.members):
         return ()
+    for role in map(state.service, sorted(cut_off)):
+        if move := _propose_primary_move(role, "neither clients nor its secondaries can reach it", context):
+            return (move,)
     lasting = {
         name
         for member in state.members
@@ -48,9 +54,9 @@ def propose_endpoint_recovery(state: ClusterState, context: SchedulerContext) ->
         if record is not None and _is_recoverable_now(state, record):
             for verdict in judge_endpoints(state, record):
                 if _has_lasting_outage(record, verdict) and (
-                    stop := _choose_recovery(state, record, verdict, context)
+                    stops := _choose_recovery(state, record, verdict, context)
                 ):
-                    return (stop,)
+                    return stops
     return ()
 
 
@@ -127,14 +133,14 @@ def _has_lasting_outage(record: ServiceRecord, verdict: EndpointVerdict) -> bool
 
 def _choose_recovery(
     state: ClusterState, record: ServiceRecord, verdict: EndpointVerdict, context: SchedulerContext
-) -> Stop | None:
+) -> tuple[Stop, ...]:
     """Apply the recovery policy once. Beyond that, move only for a fault that can lie with the node."""
     assert record.owner is not None
     service, target = context.placement.services[record.name], None
     is_local_only = verdict.condition is EndpointCondition.LOCAL_ONLY
     is_unreachable = all(one.outcome is CheckOutcome.UNREACHABLE for one in verdict.failures)
     if record.endpoint_recoveries and not (is_local_only or is_unreachable):
-        return None
+        return ()
     needs_move = is_local_only or record.endpoint_recoveries > 0
     if (needs_move or service.recovery is Recovery.RELOCATE) and not context.start_obstacle:
         nodes = rank_candidate_nodes(
@@ -144,11 +150,42 @@ def _choose_recovery(
             excluding=(record.owner, *context.leaving, *context.node_obstacles),
         )
         target = nodes[0] if nodes and service.recovery is not Recovery.RESTART_DISABLE else None
+    text, move = build_endpoint_status(state, record, verdict).description, None
+    if is_local_only and target is None and service.recovery is not Recovery.RESTART_DISABLE:
+        leader = find_leader(state, record)
+        if leader in state.replicas:
+            move = _propose_primary_move(state.service(make_primary_name(leader)), text, context)
+            target = move.intent.target if move else None
     if needs_move and target is None:
-        return None
-    return Stop(
+        return ()
+    stop = Stop(
         service=record.name,
         generation=record.generation,
         intent=Intent(goal=Goal.RECOVER, origin=record.owner, target=target, for_endpoint=True),
-        because=ReasonCode.CHECK_FAILED(text=build_endpoint_status(state, record, verdict).description),
+        because=ReasonCode.CHECK_FAILED(text=text),
+    )
+    return (stop, move) if move else (stop,)
+
+
+def _propose_primary_move(role: ServiceRecord | None, text: str, context: SchedulerContext) -> Stop | None:
+    """Return the switchover of a primary that answers only locally, or None if no other copy can take over now."""
+    if (
+        role is None
+        or role.owner is None
+        or role.state is not ServiceState.STARTED
+        or role.intent
+        or role.frozen
+    ):
+        return None
+    service = context.placement.services[role.name]
+    if service.on_fail is OnFail.BLOCK or context.start_obstacle or find_promotion_obstacle(role, context):
+        return None
+    avoided = (role.owner, *context.leaving, *context.node_obstacles)
+    if not (nodes := rank_candidate_nodes(service, role, context.placement, excluding=avoided)):
+        return None
+    return Stop(
+        service=role.name,
+        generation=role.generation,
+        intent=Intent(goal=Goal.RELOCATE, origin=role.owner, target=nodes[0]),
+        because=ReasonCode.CHECK_FAILED(text=text),
     )

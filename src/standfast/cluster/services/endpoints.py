@@ -14,6 +14,7 @@ from standfast.cluster.state import ClusterState, Member, MemberStatus
 from standfast.conf.instances import get_configured_name, make_primary_name
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.endpoint import Endpoint
+from standfast.services.dependencies import build_dependency_graph, iter_leader_rules
 from standfast.services.instance_index import index_endpoints
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import upsert_record
@@ -91,6 +92,14 @@ def find_replication_source(state: ClusterState, copy: ServiceRecord) -> Service
     return role if role and role.owner != copy.owner and list_checking_members(state, role) else None
 
 
+def find_leader(state: ClusterState, record: ServiceRecord) -> ServiceName:
+    """Return the service or the clone whose primary an instance must run with, or "" if it can move by itself."""
+    graph = build_dependency_graph(state.config, state.removed_edges)
+    service = graph.services.get(record.name)
+    rules = iter_leader_rules(service, graph.targets) if service else ()
+    return next((rule.service for rule in rules), ServiceName(""))
+
+
 def get_checked_definition(state: ClusterState, record: ServiceRecord) -> int:
     """Return the definition that results must refer to. A rolling change needs results from after a copy's turn."""
     is_rolling = record.pinned_to is not None and state.protocol >= COPY_RESULTS_SINCE
@@ -153,6 +162,7 @@ def build_endpoint_status(
         condition=verdict.condition.value,
         checks=checks,
         checks_replication=verdict.endpoint.checks_replication,
+        leader=find_leader(state, record),
         recoveries=record.endpoint_recoveries if verdict.endpoint.recover else 0,
     )
 

@@ -252,7 +252,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         "record": STORED,
         **_declare(_HELLO, "witnesses is_verified version"),
         **_declare(_LOG, "store_index is_durable is_electing key"),
-        **_declare(_REPORT, "reports scores ready_followers obstacle"),
+        **_declare(_REPORT, "reports scores ready_followers is_cut_off obstacle"),
         "discards": Lost("the copy keeps its data, and the operator repeats the command"),
     },
     "ReplicationRecord": {
