@@ -37,7 +37,7 @@ from standfast.this_machine.own_configuration import (
     locate_address_marker,
     set_marker,
 )
-from standfast.wire.agent_calls import CONFLICT_VARIABLE
+from standfast.wire.agent_calls import CONFLICT_VARIABLE, RELEASED_VARIABLE
 from standfast.wire.paths import PREFIX_VARIABLE
 
 RETURN_S = 10.0  # how long a network that is restarted may take to have a static address again
@@ -78,7 +78,7 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
     if interface.asks_neighbours:
         with link_of(interface, address) as link:
             probes = not contract.is_false_value(contract.parameter(env, "arp_probe"))
-            if probes and (other := link.claimant()):
+            if probes and not env.get(RELEASED_VARIABLE) and (other := link.claimant()):
                 raise contract.OperationError(
                     contract.Exit.ADDRESS_IN_USE if env.get(CONFLICT_VARIABLE) else contract.Exit.GENERIC,
                     f'another machine answers for {address} on "{interface.name}", link address {other}; '

@@ -2,7 +2,10 @@
 
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.state import ClusterState
+from standfast.conf.instances import get_configured_name, is_primary, make_primary_name
+from standfast.conf.model import walk_resources
 from standfast.ids import ServiceName
+from standfast.services.dependencies import build_dependency_graph
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.wire.reasons import Reason, ReasonCode
 from standfast.wire.replica_slots import describe_losses
@@ -36,6 +39,36 @@ def is_switchover_planned(state: ClusterState, view: CloneView) -> bool:
     )
     is_restarting = copy.state is ServiceState.STOPPING or copy.interrupted
     return is_restarting or (isinstance(cause, Reason) and cause.code in _PLANNED)
+
+
+def list_primary_addresses(state: ClusterState, view: CloneView) -> list[ServiceRecord]:
+    """Return the followers of the primary that are only virtual IPs, and on which no other service depends."""
+    graph = build_dependency_graph(state.config, state.removed_edges)
+    return [
+        record
+        for name, _ in graph.followers.get(make_primary_name(view.name), ())
+        if (record := state.service(name)) is not None
+        and record.running_definition == record.definition
+        and name not in graph.dependents
+        and {child.type for child in walk_resources(graph.services[name].element.children)} - {"endpoint"}
+        == {"ip"}
+    ]
+
+
+def list_departing_addresses(state: ClusterState, role: ServiceName) -> list[ServiceName]:
+    """Return the virtual IPs that stop during the planned demotion of a replicated primary, instead of before it.
+
+    Clients lose the server with whichever ends first. The next promotion still waits for both.
+    """
+    if (
+        not state.replicas
+        or not is_primary(role)
+        or (clone := get_configured_name(role)) not in state.replicas
+    ):
+        return []
+    view = CloneView(state, clone)
+    addresses = list_primary_addresses(state, view) if is_switchover_planned(state, view) else []
+    return [record.name for record in addresses if record.state is ServiceState.STOPPING]
 
 
 def _is_healthy(record: ServiceRecord) -> bool:

@@ -10,6 +10,7 @@ from functools import cached_property
 from standfast.cluster.fencing.fence_waivers import requires_fencing
 from standfast.cluster.impairment import index_agent_shortages
 from standfast.cluster.node_work import NodeWork
+from standfast.cluster.replicas.switchover import list_departing_addresses
 from standfast.cluster.roles.role_state import list_primaries
 from standfast.cluster.roles.successors import iter_awaited_checks
 from standfast.cluster.state import ClusterState, is_vacating
@@ -267,7 +268,8 @@ class OrderGate:
         return self._local.hold_stop(name, awaited)
 
     def _iter_awaited(self, record: ServiceRecord) -> Iterator[ServiceName]:
-        awaited = self._order.iter_awaited_dependents(record)
+        departing = list_departing_addresses(self._state, record.name)
+        awaited = (r for r in self._order.iter_awaited_dependents(record) if r.name not in departing)
         return (r.name for r in awaited if r.owner != self._me or self._local.is_active(r.name))
 
     def _is_stray(self, name: ServiceName) -> bool:

@@ -79,3 +79,24 @@ def test_recovery_of_an_unreachable_address_moves_the_primary_once():
     report_copies(cluster)
     assert cluster.placed == {"primary:db": 2, "vip": 2}
     assert report(cluster, "+--", VIP) == "stays"
+
+
+@pytest.mark.parametrize(
+    ("resource", "stopping"), [("", {VIP, "primary:db"}), ('<hook name="h" before_stop="/bin/true"/>', {VIP})]
+)
+def test_only_a_plain_address_stops_during_the_demotion(resource, stopping):
+    cluster = start_cluster(resource=resource)
+    cluster.world.agents.tasks.clear()
+    cluster.tell("agents by hand", f"ask -r {DB} by=1")
+    assert {task.service for _, task in cluster.world.agents.tasks} == stopping
+
+
+def test_promotion_waits_for_the_removal_of_the_address():
+    cluster = start_cluster()
+    cluster.tell("agents by hand", f"ask -r {DB} by=1", "ended 1 primary:db ok")
+    tasks = cluster.world.agents.tasks
+    tasks.clear()
+    report_copies(cluster)
+    assert tasks == []
+    cluster.tell(f"ended 1 {VIP} ok")
+    assert [(node, task.service) for node, task in tasks] == [(2, "primary:db")]

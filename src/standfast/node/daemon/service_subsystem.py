@@ -102,6 +102,7 @@ class ServiceSubsystem(Subsystem):
         )
         self.replicas = ReplicaDriver(self.service_manager, get_participant)
         self.service_manager.walker.get_replica_order = self.replicas.get_order
+        self.service_manager.walker.is_address_released = self.replicas.outages.is_address_released
         self.service_manager.walker.may_self_fence = self._may_self_fence
         self.service_manager.walker.get_guest_disks = self._get_guest_disks
         self.service_manager.walker.get_conflict_response = lambda service: choose_conflict_response(

@@ -66,7 +66,9 @@ class CopyRunner(ServiceRunner):
             walked = await self._call_agents(root, AgentOperation.PROMOTE, plan, cancel)
             if walked.ok:
                 self.tree.set_role(Role.PRIMARY, primary)
-                self._check_unless_notified(plan)
+                # A replicated clone has no scores to set, and the check would compete with its clients.
+                if not any(node.clone and node.clone.replication for node in list_promotable(root)):
+                    self._check_unless_notified(plan)
             return walked.outcome
 
     async def demote(

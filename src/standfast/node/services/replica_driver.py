@@ -20,6 +20,7 @@ from standfast.cluster.replication.replica import cluster_now_ms
 from standfast.conf.instances import get_configured_name
 from standfast.ids import ServiceName
 from standfast.node.services.all_services import LocalServiceManager
+from standfast.node.services.switchover_outage import SwitchoverOutages
 from standfast.node.services.switchover_preparation import SwitchoverPreparer
 from standfast.wire.replica_agent import ReplicaOrder, ReplicaReport, ReplicaState
 
@@ -37,6 +38,7 @@ class ReplicaDriver:
 
     def __init__(self, services: LocalServiceManager, get_participant: Callable[[], Participant]) -> None:
         self.switchovers = SwitchoverPreparer(services, get_participant)
+        self.outages = SwitchoverOutages(get_participant)
         self._services = services
         self._get_participant = get_participant
         self._loop = asyncio.get_running_loop()
@@ -69,6 +71,7 @@ class ReplicaDriver:
         if state is self._state and may_act == self._may_act:
             return
         self._state, self._may_act, self._assignments = state, may_act, {}
+        self.outages.observe_state()
         if state is not None and may_act:
             self._assignments = {
                 n: build_assignment(state, n, node.session.me.nodeid) for n in state.replicas
@@ -89,6 +92,7 @@ class ReplicaDriver:
         wakeup, pause_s = self._wakeups[name], URGENT_POLL_S
         while (assignment := self._assignments.get(name)) is not None:
             wakeup.clear()
+            await self.outages.wait_for_clients(name, assignment.order)
             runner = self._services.get_copy_runner(name)
             if (report := await runner.replicate(assignment.order, wakeup.is_set)) is not None:
                 self._submit_report(name, assignment, report)

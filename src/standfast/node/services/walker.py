@@ -59,6 +59,7 @@ from standfast.wire.agent_calls import (
     MEMBERS_VARIABLE,
     NODE_VARIABLE,
     PRECAUTION_VARIABLE,
+    RELEASED_VARIABLE,
     SHORTAGES,
 )
 from standfast.wire.guest_disks import DISKS_VARIABLE, GuestDisks
@@ -199,6 +200,7 @@ class ResourceTreeWalker:
         self.get_conflict_response: Callable[[ServiceName], ConflictResponse] = lambda _: (
             ConflictResponse.FAIL
         )
+        self.is_address_released: Callable[[ServiceName], bool] = lambda _: False
         self.resource_warnings = ResourceWarnings()
         self._slow_s = slow_s
         self._path = append_own_bin_directory(agent_call.AGENT_PATH)
@@ -590,6 +592,8 @@ class ResourceTreeWalker:
             )
         if self._starts_address(call):
             surroundings += ((CONFLICT_VARIABLE, "1"),)
+            if self.is_address_released(context.service):
+                surroundings += ((RELEASED_VARIABLE, "1"),)
         addresses = " ".join(_list_service_addresses(context.root))
         if addresses:
             surroundings = (*surroundings, (ADDRESSES_VARIABLE, addresses))
