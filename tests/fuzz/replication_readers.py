@@ -253,8 +253,8 @@ REPLICATION_READERS = (
         sound=st.just(
             b"restapi:\n  listen: '[::]:8008' # a\npostgresql: {data_dir: /d}\ntags:\n  nosync: true\n"
         ),
-        read=plain(lambda data: patroni.parse_local_config(os.fsdecode(data))),
-        is_cut_before=True,
+        read=plain(lambda data: patroni.parse_local_settings(os.fsdecode(data))),
+        refuses=(UnreadableError,),
     ),
     Reader(
         name="Patroni's shared settings",

@@ -19,9 +19,10 @@ from standfast.steps.postgresql.account import RUN_S_MAX, ServerAccount, build_r
 from standfast.steps.postgresql.patroni_config import (
     DynamicConfig,
     LocalConfig,
+    build_local_config,
     find_arguments,
     parse_dynamic_config,
-    parse_local_config,
+    parse_local_settings,
 )
 from standfast.wire.steps.postgresql_steps import PatroniSetup
 
@@ -153,18 +154,20 @@ class Patroni:
         return bool(config.data_dir) and (working_directory / config.data_dir).resolve() == self._data
 
     def _read_config(self, paths: Sequence[Path], environ: Mapping[str, str]) -> LocalConfig:
-        texts = [environ.get("PATRONI_CONFIGURATION", "")]
+        texts = {"PATRONI_CONFIGURATION": environ.get("PATRONI_CONFIGURATION", "")}
         for path in paths:
             is_directory = self._account.can_access(path, "-d")
             files = sorted((*path.glob("*.yml"), *path.glob("*.yaml"))) if is_directory else [path]
-            texts += (
-                self._account.read_file(file) or "" for file in files if self._account.can_access(file, "-r")
-            )
-        if directory := environ.get("PATRONI_POSTGRESQL_DATA_DIR"):
-            texts.append(f'postgresql: data_dir: "{directory}"')
-        if address := environ.get("PATRONI_RESTAPI_LISTEN"):
-            texts.append(f'restapi: listen: "{address}"')
-        return parse_local_config("\n".join(texts))
+            readable = (file for file in files if self._account.can_access(file, "-r"))
+            texts |= {str(file): self._account.read_file(file) or "" for file in readable}
+        settings = []
+        for source, text in texts.items():
+            try:
+                settings.append(parse_local_settings(text))
+            except UnreadableError as error:
+                if self._dynamic:  # otherwise no Patroni has managed this server
+                    raise build_refusal(f"cannot read Patroni's {source}: {error}; correct it") from error
+        return build_local_config(settings, environ)
 
 
 def _read_words(pid: int) -> list[str]:

@@ -5,28 +5,28 @@ Configuration Settings".
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import PurePath
 
 from msgspec import Struct
 
-from standfast.decoding import from_json
+from standfast.decoding import UnreadableError, from_json
 from standfast.wire.steps.postgresql_steps import ExistingSlot
 
 CONFIG_BYTES_MAX = 65536
 
 _Flag = bool | int | str | None
-_COMMENT = re.compile(r"(?:^|[ \t])#.*", re.MULTILINE)
-# Every section that has a key named data_dir or listen.
-_SECTION = re.compile(r"""(?<![\w./-])(postgresql|raft|restapi)["']?[ \t]*:(?=[\s{])""")
 _TRUE = {"1", "on", "true", "yes"}
-_UNTRANSLATED = ("nofailover", "nosync", "noloadbalance", "failover_priority", "callbacks")
+_FLAG_TAGS = ("nofailover", "nosync", "noloadbalance")
+
+LocalSettings = Mapping[tuple[str, object], _Flag]
+"""The values of one file by section and key. Of a nested value, it only tells whether it is empty."""
 
 
 class LocalConfig(Struct, frozen=True):
     """The relevant parts of a node's own configuration."""
 
-    data_dir: str  # "" unless it is spelled out
+    data_dir: str  # "" if it is not set
     rest_port: int
     untranslated: tuple[str, ...]  # the tags and hooks in use, which the cluster does not take over
 
@@ -83,17 +83,40 @@ def parse_dynamic_config(text: str) -> DynamicConfig:
     return from_json(text, DynamicConfig, bytes_max=CONFIG_BYTES_MAX)
 
 
-def parse_local_config(text: str) -> LocalConfig:
-    """Search YAML or JSON for a few keys, each of which belongs to the last known section before it."""
-    text = _COMMENT.sub("", text[:CONFIG_BYTES_MAX])
-    directory = _find_setting("postgresql", "data_dir", text)
-    port = re.search(r":([0-9]{1,5})$", _find_setting("restapi", "listen", text))
-    tags = (tag for tag in _UNTRANSLATED[:3] if any(map(_is_true, _find_values(tag, text))))
-    others = (key for key in _UNTRANSLATED[3:] if _find_values(key, text))
+def parse_local_settings(text: str) -> LocalSettings:
+    """Return the relevant sections of one YAML file. Raises UnreadableError, without quoting the file's passwords."""
+    import yaml  # only a takeover needs it, and every node step imports this module
+
+    if len(text) > CONFIG_BYTES_MAX:
+        raise UnreadableError(f"it is longer than {CONFIG_BYTES_MAX} bytes")
+    try:
+        document = yaml.safe_load(text) or {}
+    except (yaml.YAMLError, RecursionError, ValueError, LookupError, AttributeError, OverflowError) as error:
+        mark = getattr(error, "problem_mark", None)  # the other errors come from the conversion of a value
+        raise UnreadableError(f"{f'line {mark.line + 1}' if mark else 'it'} is not valid YAML") from error
+    if not isinstance(document, dict):
+        raise UnreadableError("it is not a mapping")
+    return {
+        (name, key): value if isinstance(value, int | str | None) else bool(value)
+        for name in ("postgresql", "restapi", "tags")
+        if isinstance(section := document.get(name), dict)
+        for key, value in section.items()
+    }
+
+
+def build_local_config(files: Sequence[LocalSettings], environ: Mapping[str, str]) -> LocalConfig:
+    """Combine a node's settings. Later files override earlier ones, and the environment overrides them all."""
+    values = {key: value for file in files for key, value in file.items()}
+    directory = environ.get("PATRONI_POSTGRESQL_DATA_DIR") or values.get(("postgresql", "data_dir"))
+    address = environ.get("PATRONI_RESTAPI_LISTEN") or values.get(("restapi", "listen"))
+    port = re.search(r":([0-9]{1,5})$", str(address))
+    used = {tag: _is_true(values.get(("tags", tag))) for tag in _FLAG_TAGS}
+    used["failover_priority"] = values.get(("tags", "failover_priority")) is not None
+    used["callbacks"] = bool(values.get(("postgresql", "callbacks")))
     return LocalConfig(
-        "" if directory.startswith(("*", "&")) else directory,
+        directory if isinstance(directory, str) and "\0" not in directory else "",
         int(port[1]) if port else 0,
-        (*tags, *others),
+        tuple(name for name, is_used in used.items() if is_used),
     )
 
 
@@ -106,18 +129,6 @@ def find_arguments(words: Sequence[str]) -> Sequence[str] | None:
         if not (name.startswith("python") if index == 0 else words[index].startswith("-")):
             break
     return None
-
-
-def _find_setting(section: str, key: str, text: str) -> str:
-    """Return the last value of a key in a section, or "". Later files override earlier ones."""
-    parts = _SECTION.split(text)
-    bodies = (body for name, body in zip(parts[1::2], parts[2::2], strict=True) if name == section)
-    return ["", *_find_values(key, "\n".join(bodies))][-1]
-
-
-def _find_values(key: str, text: str) -> list[str]:
-    pattern = rf"""\b{key}["']?[ \t]*:[ \t]*(?:"([^"\n]*)"|'([^'\n]*)'|([^\s,}}]*))"""
-    return ["".join(groups) for groups in re.findall(pattern, text)]
 
 
 def _is_true(value: _Flag) -> bool:

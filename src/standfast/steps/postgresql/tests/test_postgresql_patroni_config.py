@@ -2,11 +2,13 @@
 
 import pytest
 
+from standfast.decoding import UnreadableError
 from standfast.steps.postgresql.patroni_config import (
     LocalConfig,
+    build_local_config,
     find_arguments,
     parse_dynamic_config,
-    parse_local_config,
+    parse_local_settings,
 )
 from standfast.wire.steps.postgresql_steps import ExistingSlot
 
@@ -22,9 +24,7 @@ tags:
   nofailover: True
   nosync: false
 """
-JSON = (
-    '{"postgresql": {"listen": "a:5432", "data_dir": "/d", "callbacks": {}}, "restapi": {"listen": "a:8009"}}'
-)
+JSON = '{"postgresql": {"listen": "a:5432", "data_dir": "/d", "callbacks": {"a": 1}}, "restapi": {"listen": "a:8009"}}'
 SLOTS = '{"slots": {"barman": null}, "ignore_slots": [{"name": "mine"}, {"plugin": "pgoutput"}]}'
 
 
@@ -43,11 +43,27 @@ SLOTS = '{"slots": {"barman": null}, "ignore_slots": [{"name": "mine"}, {"plugin
             "restapi:\n  listen: a:8008\n  keyfile: /etc/restapi.key\npostgresql:\n  listen: a:5432",
             LocalConfig("", 8008, ()),
         ),
-        ("postgresql:\n  data_dir: *alias", LocalConfig("", 0, ())),
+        ("a: &a {data_dir: /d}\npostgresql:\n  <<: *a", LocalConfig("/d", 0, ())),
+        ("postgresql:\n  data_dir: >-\n    /my #data", LocalConfig("/my #data", 0, ())),
+        ("tags: {failover_priority: 0}\npostgresql:", LocalConfig("", 0, ("failover_priority",))),
     ],
 )
-def test_local_configuration_is_searched(text: str, expected: LocalConfig) -> None:
-    assert parse_local_config(text) == expected
+def test_local_configuration_is_read(text: str, expected: LocalConfig) -> None:
+    assert build_local_config([parse_local_settings(text)], {}) == expected
+
+
+def test_later_files_and_the_environment_take_precedence() -> None:
+    files = [parse_local_settings(text) for text in (YAML, "", "tags: {nofailover: null, nosync: on}")]
+    config = build_local_config(files, {"PATRONI_RESTAPI_LISTEN": "a:1"})
+    assert config == LocalConfig("/srv/my data", 1, ("nosync",))
+
+
+@pytest.mark.parametrize(
+    "text", ["a: *secret", "a: 'secret", "- secret", "a: !!bool secret", "a: 2020-13-01"]
+)
+def test_invalid_file_is_refused_without_quoting_it(text: str) -> None:
+    with pytest.raises(UnreadableError, match=r"^(line 1|it) is not (valid YAML|a mapping)$"):
+        parse_local_settings(text)
 
 
 @pytest.mark.parametrize(
