@@ -23,23 +23,30 @@ from standfast.wire.control.replicas import FailoverRisk
 
 NODES = ("vapp1", "vapp2", "vapp3")
 PATRONI_VERSION = "4.1.5"
-PATRONI_API_PORT = 8009
 WAIT_S = 300.0
 SHARED_BUFFERS = "256MB"  # room for the dirty pages of one part
 
 
 class StandfastDatabase:
-    """What `standfast adopt postgresql` sets up, with corosync and power fencing."""
+    """What `standfast adopt postgresql` sets up, with corosync, and with power fencing or `requires=quorum`."""
 
     name = "Standfast"
     port = 5432
 
-    def __init__(self, lab: Lab, archive: Path | None = None) -> None:
+    def __init__(self, lab: Lab, archive: Path | None = None, *, has_fencing: bool = True) -> None:
+        self._has_fencing = has_fencing
         self._lab, self._nodes, self._settings = lab, list_nodes(lab), prepare_settings(archive)
         self.data = f"/var/lib/postgresql/{postgresql.find_version()}/main"
 
     def create(self) -> None:
         """Start all nodes and replicate the first one's server."""
+        self.start_cluster()
+        options = () if self._has_fencing else ("--requires", "quorum")
+        command = (*postgresql.build_adopt_command(self._lab), *options, "--yes")
+        self._lab.node(NODES[0]).run(command, timeout_s=WAIT_S, check=True)
+
+    def start_cluster(self) -> None:
+        """Start all nodes, each with a server of its own."""
         postgresql.create_servers(self._lab)
         version = postgresql.find_version()
         for setting in self._settings.items():
@@ -51,13 +58,12 @@ class StandfastDatabase:
                 "<totem [^>]*/>", "", path.read_text()
             )  # the lab's timers are not the defaults
             assert count == 1
+            if not self._has_fencing:
+                text = re.sub(r"<(fence|fencedevices)>.*?</\1>", "", text, flags=re.DOTALL)
             # A fenced node stays off until the measurement is over.
             path.write_text(text.replace(' port="', ' action="off" port="'))
             self.start(node)
         assert not (obstacle := wait_until_ready(self._lab, WAIT_S)), obstacle
-        self._lab.node(NODES[0]).run(
-            (*postgresql.build_adopt_command(self._lab), "--yes"), timeout_s=WAIT_S, check=True
-        )
 
     def start(self, node: str) -> None:
         """Start the daemons of a node."""
@@ -98,6 +104,9 @@ class PatroniDatabase:
     name = "Patroni"
     port = 5433
     data = "/var/lib/postgresql/patroni"
+    api_port = 8009
+    has_etcd = True
+    timers: tuple[tuple[str, int], ...] = ()
 
     def __init__(self, lab: Lab, directory: Path, archive: Path | None) -> None:
         """`directory` must be readable by the user postgres."""
@@ -123,7 +132,10 @@ class PatroniDatabase:
         )
         patroni = f"{Path(sys.executable).resolve()} -m patroni {self._directory}/{node}.yml"
         as_postgres = "setpriv --reuid=postgres --regid=postgres --init-groups --reset-env"
-        for command in (etcd, f"env PYTHONPATH={self._directory}/python {patroni}"):
+        for command in (
+            *([etcd] if self.has_etcd else []),
+            f"env PYTHONPATH={self._directory}/python {patroni}",
+        ):
             script = f"cd /; setsid --fork {as_postgres} {command} >>{self._directory}/{node}.log 2>&1"
             must(self._lab.node(node), ("sh", "-c", script))
 
@@ -153,23 +165,23 @@ class PatroniDatabase:
         return "Patroni" if " -m patroni " in command_line else ""
 
     def _request(self, node: str, path: str, *options: str) -> str:
-        url = f"http://{self._addresses[node]}:{PATRONI_API_PORT}/{path}"
+        url = f"http://{self._addresses[node]}:{self.api_port}/{path}"
         return self._lab.core.run(
             ("curl", "--silent", "--noproxy", "*", *options, url), timeout_s=WAIT_S
         ).stdout
 
     def _build_config(self, node: str) -> dict[str, object]:
-        api, server = (f"{self._addresses[node]}:{port}" for port in (PATRONI_API_PORT, self.port))
+        api, server = (f"{self._addresses[node]}:{port}" for port in (self.api_port, self.port))
         settings = dict(self._settings)
         restore = settings.pop("restore_command", "")
         return {
-            "scope": "bench",
+            "scope": f"bench{self.port}",
             "name": node,
             "restapi": {"listen": api, "connect_address": api},
             "etcd3": {"hosts": [f"{self._addresses[name]}:2379" for name in self._nodes]},
             "watchdog": {"mode": "off"},
             "bootstrap": {
-                "dcs": {"synchronous_mode": True, "postgresql": {"use_pg_rewind": True}},
+                "dcs": {"synchronous_mode": True, "postgresql": {"use_pg_rewind": True}, **dict(self.timers)},
                 "initdb": ["no-sync", {"locale": "C.UTF-8"}, {"wal-segsize": "1"}],
             },
             "postgresql": {
@@ -190,6 +202,17 @@ class PatroniDatabase:
                 "pg_hba": ["local all all peer", "host all,replication all samenet trust"],
             },
         }
+
+
+class TunedPatroniDatabase(PatroniDatabase):
+    """A second Patroni cluster with the shortest timers that Patroni allows. It uses the first one's etcd."""
+
+    name = "Patroni with its shortest timers"
+    port = 5434
+    data = "/var/lib/postgresql/tuned"
+    api_port = 8010
+    has_etcd = False
+    timers = (("ttl", 20), ("loop_wait", 1), ("retry_timeout", 3))
 
 
 def list_nodes(lab: Lab) -> tuple[str, ...]:
