@@ -29,6 +29,11 @@ class ReplicaOrder(Struct, frozen=True, kw_only=True, omit_defaults=True):
     revision: int = 0  # grows with each change of the record; a barrier belongs to one revision
     is_switchover: bool = False  # a planned demotion follows: do now what would prolong it
 
+    # For requires="quorum"; see docs/dev/decisions/durable-detach.md.
+    requires_quorum: bool = False  # a former primary may be running beside its successor
+    must_detach: bool = False  # the election needs `is_detached`
+    is_deposed: bool = False  # another copy may have been promoted: stop at once, and wait for no standby
+
     # For a standby.
     source: str = ""  # the node to replicate from; "": detach
     may_rebuild: bool = (
@@ -142,6 +147,9 @@ class ReplicaReport(Struct, frozen=True, kw_only=True, omit_defaults=True):
     ] = ()  # the latest ones, oldest first
     position: Position = 0  # the end of the flushed log
     replay_lag: Position = 0  # bytes that are flushed but not applied
+    # Since before `position` was read, the copy can receive only from the order's `source`. That holds across
+    # restarts, until an order names another source.
+    is_detached: bool = False
 
     # Of the primary.
     links: tuple[StandbyLink, ...] = ()
