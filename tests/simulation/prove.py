@@ -94,6 +94,7 @@ def _try(
                     ScenarioFamily.CLONES,
                     ScenarioFamily.STOP,
                     ScenarioFamily.REPLICATION,
+                    ScenarioFamily.DETACH,
                 ),
                 rule=breakage.rule,
                 kind=breakage.kind,

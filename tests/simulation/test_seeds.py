@@ -37,6 +37,7 @@ BATCHES = {
     ScenarioFamily.READINESS: (3, 3),
     ScenarioFamily.STOP: (8, 3),
     ScenarioFamily.REPLICATION: (4, 2),
+    ScenarioFamily.DETACH: (4, 4),
     ScenarioFamily.REQUIRES: (10, 3),
 }
 """The seeds in a batch, and the number of batches. All batches but the first are in the long tier."""
@@ -73,6 +74,8 @@ def check_coverage(family: ScenarioFamily, results: list[Result]) -> None:
             assert total["full stops: repaired"]
             assert total["requests: cancel stop"]
             assert total["daemons: left"]
+        case ScenarioFamily.DETACH:
+            assert total["replicas: promoted beside a primary"]
         case ScenarioFamily.REPLICATION:
             assert total["moves: taken over"] > 2 * len(results)
 

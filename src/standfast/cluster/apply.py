@@ -33,6 +33,7 @@ from standfast.cluster.maintenance.requests import (
 from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.maintenance.withdrawal import RequestWithdrawn, withdraw_request
 from standfast.cluster.proposal import Proposal
+from standfast.cluster.replicas.deposed_primaries import reject_deposed_roles
 from standfast.cluster.replicas.replica_set import ReplicaReported
 from standfast.cluster.replicas.replica_state import apply_replica_report
 from standfast.cluster.replication.releases import get_min_protocol_for_type, reset_newer_protocol_fields
@@ -144,6 +145,7 @@ def apply_decision(state: ClusterState, decision: entries.Decision, coordinator:
 @updates_roles
 def apply_inventory(state: ClusterState, inventory: entries.Inventory, sender: NodeId) -> ClusterState:
     """Apply a joining node's report of the services that it runs."""
+    inventory = reject_deposed_roles(state, inventory, sender)
     state = membership.bring_member_online(_increment_index(state), sender, inventory)
     return disable_conflicting_primaries(state, sender, inventory.running)
 

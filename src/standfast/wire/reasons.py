@@ -87,6 +87,10 @@ class ReasonCode(Enum):
     REPLICA_MAY_HAVE_PRIMARY = (
         "a primary may still be running; use standfast service move, or wait until its node is fenced"
     )
+    REPLICA_AWAITS_DETACH = "waiting for {nodes} to stop receiving from the last primary {node}"
+    REPLICA_PRIMARY_UNFENCED = (
+        "{node} may still acknowledge writes; power it off, then run: standfast fence confirm {node}"
+    )
     REPLICA_FORCE_NEEDLESS = "{nodes} can be promoted without force; see: standfast why"
     REPLICA_NOT_STOPPED = "a copy of {service} may still be running; see: standfast status"
     REPLICA_TERM_CHANGED = "a copy was promoted in the meantime; repeat the command"

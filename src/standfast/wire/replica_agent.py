@@ -32,7 +32,6 @@ class ReplicaOrder(Struct, frozen=True, kw_only=True, omit_defaults=True):
     # For requires="quorum"; see docs/dev/decisions/durable-detach.md.
     requires_quorum: bool = False  # a former primary may be running beside its successor
     must_detach: bool = False  # the election needs `is_detached`
-    is_deposed: bool = False  # another copy may have been promoted: stop at once, and wait for no standby
 
     # For a standby.
     source: str = ""  # the node to replicate from; "": detach

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.fencing.offline_nodes import is_exempt_from_fencing, list_pending_victims
 from standfast.cluster.maintenance.freeze_requests import has_roles_or_fences
+from standfast.cluster.replicas.deposed_primaries import is_deposed
 from standfast.cluster.state import ClusterState, digest_document
 from standfast.conf.fencing.fence_agent_quirks import agent_name
 from standfast.conf.fencing.fence_effects import FABRIC_AGENTS
@@ -126,6 +127,12 @@ class SurveyComparison:
         for nodeid in nodes:
             role = next((r for r in roles if r.owner == nodeid), None)
             copy = state.service(make_copy_name(clone, state.name_of(nodeid)))
+            if is_deposed(state, clone, node := state.name_of(nodeid)):
+                text = (
+                    f"is still promoted on {node}, whose data are outdated since a failover; stop that copy"
+                )
+                self._report(DifferenceKind.CONFLICT, clone, text)
+                continue
             if role is None and free and copy and _is_adoptable(copy) and self._running[copy.name]:
                 role = free.pop(0)
             if role is None:

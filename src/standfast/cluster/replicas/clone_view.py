@@ -22,6 +22,7 @@ class ReplicatedClone(Struct, frozen=True):
     settings: Replication
     nodes: tuple[str, ...]
     agents: tuple[str, ...]
+    requires_quorum: bool
 
 
 @cache_by_identity
@@ -32,6 +33,7 @@ def index_replicated_clones(config: Cluster) -> Mapping[ServiceName, ReplicatedC
             service.clone.replication,
             list_replica_nodes(service, config),
             list_resource_types(service.element),
+            requires_quorum=not service.requires_fencing,
         )
         for service in config.rm.services
         if service.clone is not None and service.clone.replication is not None
@@ -44,6 +46,7 @@ class CloneView:
     def __init__(self, state: ClusterState, name: ServiceName) -> None:
         clone = index_replicated_clones(state.config)[name]
         self.name, self.settings, self.nodes = name, clone.settings, clone.nodes
+        self.requires_quorum = clone.requires_quorum
         self.role = role = state.service(make_primary_name(name))
         self.owner = None if role is None or role.owner is None else state.name_of(role.owner)
         self.is_promoted = role is not None and role.state is ServiceState.STARTED

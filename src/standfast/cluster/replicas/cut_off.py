@@ -9,6 +9,7 @@ from standfast.cluster.replicas.promotion_rule import (
     Election,
     Reports,
     elect_by_record,
+    elect_without_fencing,
     has_enough_standbys,
 )
 from standfast.cluster.replicas.replica_set import ReplicaSet, ReplicationRecord
@@ -50,13 +51,19 @@ def list_successors(replicas: ReplicaSet, record: ReplicationRecord) -> list[str
     return [node for node in candidates if find_promotion_blocker(reports[node]) is None]
 
 
-def elect_after_cut_off(record: ReplicationRecord, reports: Reports) -> Election:
+def elect_after_cut_off(record: ReplicationRecord, reports: Reports, *, requires_quorum: bool) -> Election:
     """Apply the promotion rule both with and without the former primary's report.
 
     No standby can fetch the end of its log. If enough of them answer, that end holds no acknowledged write.
     """
     others = {node: report for node, report in reports.items() if node != record.primary.node}
     usual, without = (elect_by_record(record, answers, accepts_loss=False) for answers in (reports, others))
+    if (
+        without.candidates
+        and requires_quorum
+        and (unfenced := elect_without_fencing(record, others)).obstacle
+    ):
+        return unfenced  # the primary may have been running when these positions were read
     if without.candidates:
         return Election(tuple(sorted({*usual.candidates, *without.candidates})))
     is_early = any(report.state is ReplicaState.RECOVERING for report in others.values())

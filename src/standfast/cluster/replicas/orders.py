@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.impairment import list_bypassed_nodes
 from standfast.cluster.replicas.clone_view import CloneView
+from standfast.cluster.replicas.deposed_primaries import is_deposed
 from standfast.cluster.replicas.promotion_rule import contains_log, has_enough_standbys, has_final_position
 from standfast.cluster.replicas.replica_set import ReplicaSet, ReplicationRecord
 from standfast.cluster.replicas.requests import find_discarded_data
@@ -31,6 +32,8 @@ def build_assignment(state: ClusterState, name: ServiceName, me: NodeId) -> Assi
     key, order = view.get_key(replicas, node), build_order(state, view, me)
     if key is None or order is None or state.maintenance is not None or view.copies[node].frozen:
         return None
+    if view.role is not None and me in view.role.may_run_on and is_deposed(state, name, node):
+        return None  # it must keep its synchronous setting until it is demoted
     record = replicas.record
     is_settled = record and (record.standbys, record.guaranteed) == (record.wait_for, record.wait_count)
     ready = len(replicas.scores) + len(replicas.ready_followers)
@@ -49,6 +52,7 @@ def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrde
     replicas, node = state.replicas[view.name], state.name_of(me)
     record = replicas.record if replicas.is_verified else None
     order = ReplicaOrder(node=node, nodes=view.nodes, refuses_reads=node in view.settings.noread)
+    order = replace(order, requires_quorum=view.requires_quorum)
     if record is not None:
         if not _is_record_stored(state, replicas, me):
             return None
@@ -57,7 +61,8 @@ def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrde
         order = replace(order, is_replaceable=_is_replaceable(state, record, view, node))
     if replicas.is_electing:
         force = record.primary.data_id if record and record.is_forced and record.primary.node == node else ""
-        return replace(order, source=_find_catch_up_source(replicas, node), force=force)
+        source = _find_catch_up_source(replicas, node)
+        return replace(order, source=source, force=force, must_detach=view.requires_quorum)
     if record is None or record.primary.node != view.owner:
         return None
     order = replace(order, is_switchover=is_switchover_planned(state, view))
@@ -95,8 +100,8 @@ def is_report_final(order: ReplicaOrder, report: ReplicaReport) -> bool:
     if order.is_switchover:  # the preparation itself polls the primary
         is_busy = report.is_preparing or report.slots or report.missing_slots or order.missing_slots
         return order.is_primary or (has_final_position(report) and not is_busy)
-    is_detached = report.state is ReplicaState.STANDBY and not (order.source or order.is_primary)
-    return is_detached and not report.replay_lag
+    is_idle = report.state is ReplicaState.STANDBY and not (order.source or order.is_primary)
+    return is_idle and not report.replay_lag and (report.is_detached or not order.must_detach)
 
 
 def _is_replaceable(state: ClusterState, record: ReplicationRecord, view: CloneView, node: str) -> bool:

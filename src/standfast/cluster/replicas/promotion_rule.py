@@ -10,7 +10,7 @@ from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
 
 Reports = Mapping[str, ReplicaReport]
-"""By node. All were measured after the last primary had stopped or was fenced."""
+"""By node. All were measured after the last primary had stopped, or was fenced or released."""
 
 _WITHOUT_DATA = (ReplicaState.EMPTY, ReplicaState.SEEDING, ReplicaState.REWINDING)
 
@@ -49,11 +49,7 @@ def elect_by_record(record: ReplicationRecord, reports: Reports, *, accepts_loss
     answers only with the recorded `data_id`, because replaced files prove nothing. Any copy that contains the logs
     of all those is a candidate. Accepting one answer too few loses the writes that only the absent copies have.
     """
-    answers = {
-        DataCopy(node, report.data_id): report
-        for node, report in reports.items()
-        if has_final_position(report) and report.identity == record.identity
-    }
+    answers = _index_answers(record, reports)
     known = [copy for copy in (record.primary, *record.standbys) if copy in answers]
     if record.primary in answers or has_enough_standbys(record, answers) or (accepts_loss and known):
         return _select_most_advanced(reports, [copy.node for copy in known])
@@ -62,6 +58,22 @@ def elect_by_record(record: ReplicationRecord, reports: Reports, *, accepts_loss
             (), ReasonCode.REPLICA_AWAITS_STANDBYS(node=record.primary.node, nodes=join_nodes(missing))
         )
     return Election((), ReasonCode.REPLICA_AWAITS_PRIMARY(node=record.primary.node))
+
+
+def elect_without_fencing(record: ReplicationRecord, reports: Reports) -> Election:
+    """Apply the rule although the recorded primary may still be running.
+
+    Unless it answers as a standby, so many recorded standbys must have detached that the rest cannot confirm a
+    commit. Counting one that is still attached loses the writes that it confirms after its report.
+    """
+    election, answers = elect_by_record(record, reports, accepts_loss=False), _index_answers(record, reports)
+    detached = [copy for copy, report in answers.items() if report.is_detached]
+    if election.obstacle or record.primary in answers or has_enough_standbys(record, detached):
+        return election
+    attached = (copy.node for copy in record.standbys if copy in answers and copy not in detached)
+    return Election(
+        (), ReasonCode.REPLICA_AWAITS_DETACH(node=record.primary.node, nodes=join_nodes(attached))
+    )
 
 
 def elect_by_comparison(
@@ -83,6 +95,14 @@ def elect_by_comparison(
 def join_nodes(nodes: Iterable[str]) -> str:
     """Format node names for a message."""
     return ", ".join(sorted(set(nodes)))
+
+
+def _index_answers(record: ReplicationRecord, reports: Reports) -> dict[DataCopy, ReplicaReport]:
+    return {
+        DataCopy(node, report.data_id): report
+        for node, report in reports.items()
+        if has_final_position(report) and report.identity == record.identity
+    }
 
 
 def _select_most_advanced(reports: Reports, required: Collection[str]) -> Election:

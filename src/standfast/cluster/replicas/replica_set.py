@@ -38,6 +38,8 @@ class ReplicationRecord(Struct, frozen=True, kw_only=True):
     superseded: tuple[str, ...] = ()  # identities that declarations have replaced; such copies are reseeded
     # These would be in `wait_for` but for `nosync`. No guarantee relies on them.
     followers: tuple[DataCopy, ...] = ()
+    # With requires="quorum": the nodes of former primaries that have not been seen as standbys since.
+    deposed: tuple[str, ...] = ()
 
     @property
     def attached(self) -> tuple[DataCopy, ...]:
@@ -71,7 +73,7 @@ class ReplicaSet(Struct, frozen=True, kw_only=True):
     version: RecordVersion | None = None  # of the record, once this cluster state has written it
     store_index: int = 0  # of that write
     is_durable: bool = False
-    is_electing: bool = False  # no copy can be a primary, so positions are final
+    is_electing: bool = False  # the primary has stopped, or was released under requires="quorum"
     key: str = ""  # changes with the record and with `is_electing`, which outdates all reports
     reports: dict[str, ReplicaReported] = {}  # the last one of each running copy
     discards: tuple[DataCopy, ...] = ()  # to be reseeded

@@ -15,10 +15,12 @@ from standfast.cluster.replicas.conditions import (
     select_slot_holders,
 )
 from standfast.cluster.replicas.cut_off import elect_after_cut_off, is_primary_cut_off, list_successors
+from standfast.cluster.replicas.deposed_primaries import is_deposed
 from standfast.cluster.replicas.promotion_rule import (
     Election,
     elect_by_comparison,
     elect_by_record,
+    elect_without_fencing,
     join_nodes,
 )
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported, ReplicaSet
@@ -57,7 +59,7 @@ def update_replica_sets(state: ClusterState, joiners: Collection[Joiner] = ()) -
         state = put_replica_set(state, name, _drop_obsolete_entries(state.replicas[name], view))
         if (is_cut_off := is_primary_cut_off(state, view)) != state.replicas[name].is_cut_off:
             state = put_replica_set(state, name, replace(state.replicas[name], is_cut_off=is_cut_off))
-        if may_write_record(state) and state.maintenance is None:
+        if may_write_record(state, view) and state.maintenance is None:
             state = _advance_record(state, view)
         state = put_replica_set(state, name, _update_scores(state, view))
         state = _cancel_unrecorded_promotion(state, view)
@@ -82,10 +84,11 @@ def is_report_needed(state: ClusterState, fact: ReplicaReported, sender: NodeId)
 
 
 def _cancel_unrecorded_promotion(state: ClusterState, view: CloneView) -> ClusterState:
-    """End a promotion that would wait for its record forever, because a joining node has brought a different one."""
+    """End a promotion or a deposed primary's role, because a joining node has brought a different record."""
     replicas = state.replicas[view.name]
     is_recorded = replicas.is_verified and replicas.record and replicas.record.primary.node == view.owner
-    if view.role is None or not view.is_promoting or is_recorded:
+    is_outdated = view.is_promoted and state.maintenance is None and is_deposed(state, view.name, view.owner)
+    if view.role is None or not (view.is_promoting or is_outdated) or is_recorded:
         return state
     return begin_demotion(state, view.role, Goal.RELOCATE, ReasonCode.REPLICA_NOT_IN_SYNC())
 
@@ -112,13 +115,14 @@ def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
     replicas, owner = state.replicas[view.name], view.owner
     record, reports = replicas.record, view.select_current_reports(replicas)
     if owner is not None and view.is_promoting and replicas.is_electing and owner in replicas.scores:
-        if record is not None and not replicas.is_verified:
+        # Without fencing, a primary is replaceable only after a barrier on its new timeline.
+        if record is not None and (not replicas.is_verified or view.requires_quorum):
             record = replace(record, standbys=(), guaranteed=0, is_sole=False)
         is_forced = record is not None and record.is_forced and record.primary.node == owner
         record = record_changes.record_promotion(record, owner, reports, view.settings)
         record = record_changes.add_to_history(record, reports[owner], state.wall_s, is_forced=is_forced)
         return store_record(state, view.name, record, overrides=not replicas.is_verified)
-    is_serving = view.is_promoted and owner in view.running
+    is_serving = view.is_promoted and owner in view.running and not is_deposed(state, view.name, owner)
     if (
         owner is not None
         and is_serving
@@ -149,7 +153,7 @@ def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
 def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
     """Return the replica set with its durability, election and promotion scores brought up to date.
 
-    An election begins only when the primary role can run on no node. It changes the report key, because a position
+    An election begins only when the primary role has no possible host. It changes the report key, because a position
     measured earlier may lack the last writes. During it, exactly the candidates have a score: force, replay speed,
     `nosync` and slots only rank them. A score for any other copy could promote stale data.
     """
@@ -187,7 +191,7 @@ def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
 
     A copy whose node cannot run agents is not awaited if the others prove that they have every acknowledged write.
     """
-    if not may_write_record(state):
+    if not may_write_record(state, view):
         return Election(
             (), ReasonCode.PROMOTION_AWAITS_FENCING(node=state.name_of(state.fence.victims[0].nodeid))
         )
@@ -200,7 +204,9 @@ def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
     if record is None or not replicas.is_verified or not record.identity:
         election = elect_by_comparison(view.nodes, reports, state.protocol)
     elif replicas.is_cut_off:
-        election = elect_after_cut_off(record, reports)
+        election = elect_after_cut_off(record, reports, requires_quorum=view.requires_quorum)
+    elif view.requires_quorum:
+        election = elect_without_fencing(record, reports)
     else:
         accepts_loss = view.settings.policy is ReplicationPolicy.ASYNC and record.primary.node not in expected
         election = elect_by_record(record, reports, accepts_loss=accepts_loss and not silent)

@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from standfast.cluster.replicas.clone_view import CloneView
+from standfast.cluster.replicas.deposed_primaries import list_unfenced_primaries
 from standfast.cluster.replicas.promotion_rule import has_final_position, join_nodes
 from standfast.cluster.replicas.record_changes import begin_term, declare_primary
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaRequest, ReplicaSet
@@ -63,10 +64,12 @@ def _find_refusal(state: ClusterState, change: ChangeReplica) -> Reason:
         source = replicas.reports.get(view.owner or "")
         has_source = view.is_promoted and source and source.report.state is ReplicaState.PRIMARY
         return NO_REASON if has_source and view.owner != change.node else ReasonCode.REPLICA_NO_SOURCE()
-    if not replicas.is_electing or not may_write_record(state):
+    if not replicas.is_electing or not may_write_record(state, view):
         return ReasonCode.REPLICA_MAY_HAVE_PRIMARY()
     if replicas.scores:
         return ReasonCode.REPLICA_FORCE_NEEDLESS(nodes=join_nodes(replicas.scores))
+    if unfenced := list_unfenced_primaries(state, view):
+        return ReasonCode.REPLICA_PRIMARY_UNFENCED(node=unfenced[0])
     is_unconfirmed = fact.report.state is ReplicaState.UNCONFIRMED and bool(fact.report.identity)
     return NO_REASON if is_unconfirmed or has_final_position(fact.report) else unusable
 

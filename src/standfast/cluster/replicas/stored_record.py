@@ -8,6 +8,8 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from standfast.cluster.entry import Joiner
+from standfast.cluster.replicas.clone_view import CloneView
+from standfast.cluster.replicas.deposed_primaries import update_deposed_nodes
 from standfast.cluster.replicas.replica_set import ReplicaSet, ReplicationRecord
 from standfast.cluster.replication.releases import encode_for_protocol
 from standfast.cluster.state import ClusterState
@@ -23,6 +25,7 @@ from standfast.cluster.store.durable_store import (
 )
 from standfast.cluster.store.store_replication import write_record_if_changed
 from standfast.ids import NodeId, ServiceName
+from standfast.membership.quorum import count_electorate_votes
 from standfast.wire.protocol_versions import CLONES_SINCE
 
 
@@ -37,9 +40,15 @@ def make_report_key(state: ClusterState) -> str:
     return f"{state.epoch}.{state.begun_view}.{state.index}"
 
 
-def may_write_record(state: ClusterState) -> bool:
-    """Return False while another partition may be quorate too. Only the winner of a fence race writes in a new epoch."""
-    return not (state.ballot.table.arbiter and state.fence.victims)
+def may_write_record(state: ClusterState, view: CloneView) -> bool:
+    """Return False while another partition may be quorate too. Only the winner of a fence race writes in a new epoch.
+
+    Lowered expected votes let a minority store a record, so requires="quorum" then needs the fencing too.
+    """
+    if not state.fence.victims:
+        return True
+    table, quorum = state.ballot.table, count_electorate_votes(state.ballot) // 2 + 1
+    return not (table.arbiter or (view.requires_quorum and 2 * quorum <= sum(dict(table.votes).values())))
 
 
 def store_record(
@@ -48,6 +57,7 @@ def store_record(
     """Write the next revision. With `overrides`, it also outranks the unknown records of absent nodes."""
     last = get_record(state.store, REPLICATION, name).version
     offset = max(record.epoch_offset, last.epoch - state.epoch, state.wall_s * 1000 if overrides else 0)
+    record = update_deposed_nodes(state, name, record)
     record = replace(record, revision=record.revision + 1, epoch_offset=offset)
     text = encode_for_protocol(record, CLONES_SINCE, lossless=True).decode()  # the same in every release
     stored = StoredRecord(REPLICATION, name, permanent=text)

@@ -197,6 +197,7 @@ FIELDS_SINCE: dict[str, int] = {
     "Victim.is_released": 6,
     "Hello.split": 6,
     "ReplicaReport.is_detached": 6,
+    "ReplicationRecord.deposed": 6,
     "Service.requires_fencing": 6,
     "ClusterState.rollback_point": 6,
     "ConfigRequest.restores": 6,

@@ -257,7 +257,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     },
     "ReplicationRecord": {
         **_declare(STORED, "identity term revision primary standbys guaranteed wait_for wait_count"),
-        **_declare(STORED, "is_sole is_forced epoch_offset promotions superseded followers"),
+        **_declare(STORED, "is_sole is_forced epoch_offset promotions superseded followers deposed"),
     },
     "DataCopy": _declare(STORED, "node data_id"),
     "Promotion": _declare(STORED, "term node time_s timeline position is_forced"),
@@ -265,6 +265,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "ReplicaReport": {
         **_declare(_REPORT, "state identity data_id history position replay_lag links config_digest"),
         **_declare(_REPORT, "has_passed_barrier has_drifted progress pending_restart problem conditions"),
+        **_declare(_REPORT, "is_detached"),
         **_declare(_REPORT, "is_preparing slots missing_slots unreachable has_unlogged_data unlogged_tables"),
     },
     "ReplicaCondition": _declare(

@@ -6,7 +6,12 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from standfast.cluster.replicas.promotion_rule import elect_by_comparison, elect_by_record
+from standfast.cluster.replicas.cut_off import elect_after_cut_off
+from standfast.cluster.replicas.promotion_rule import (
+    elect_by_comparison,
+    elect_by_record,
+    elect_without_fencing,
+)
 from standfast.cluster.replicas.record_changes import apply_primary_report, change_setting, select_standbys
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported, ReplicationRecord
 from standfast.conf.policy_model import Replication, ReplicationPolicy
@@ -51,6 +56,23 @@ def test_failover_needs_the_final_positions_of_both_standbys(other, candidates):
         elect_by_record(RECORD, {"b": make_report(7), "c": other}, accepts_loss=False).candidates
         == candidates
     )
+
+
+def test_failover_without_fencing_waits_for_a_standby_that_could_still_confirm():
+    election = elect_without_fencing(RECORD, {"b": make_report(7, is_detached=True), "c": make_report(4)})
+    assert (election.candidates, election.obstacle) == (
+        (),
+        ReasonCode.REPLICA_AWAITS_DETACH(node="a", nodes="c"),
+    )
+
+
+def test_cut_off_primary_is_not_replaced_before_the_detach():
+    election = elect_after_cut_off(RECORD, {"b": make_report(7), "c": make_report(7)}, requires_quorum=True)
+    assert election.obstacle.code is ReasonCode.REPLICA_AWAITS_DETACH
+
+
+def test_switchover_without_fencing_needs_no_detach():
+    assert elect_without_fencing(RECORD, {"a": make_report(7), "b": make_report(7)}).candidates == ("a", "b")
 
 
 def test_waiting_names_the_missing_nodes():

@@ -622,6 +622,13 @@ class ReplicaPromoted(Struct, frozen=True):
     rivals: int
 
 
+class WriteLost(Struct, frozen=True):
+    """A deposed primary acknowledged a write that its successor does not have."""
+
+    at_ms: int
+    nodeid: NodeId
+
+
 class InvalidAction(Struct, frozen=True):
     """An invalid action that the simulator could not carry out."""
 
@@ -707,5 +714,6 @@ Step = (
     | DiskClaimWritten
     | InvalidAction
     | ReplicaPromoted
+    | WriteLost
     | RecoveryPeriodEnded
 )

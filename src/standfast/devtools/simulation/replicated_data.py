@@ -11,7 +11,7 @@ from msgspec import json
 from msgspec.structs import replace
 
 from standfast.conf.policy_model import ReplicationPolicy
-from standfast.devtools.simulation.chronicle import ActualState, ReplicaPromoted, Step
+from standfast.devtools.simulation.chronicle import ActualState, ReplicaPromoted, Step, WriteLost
 from standfast.devtools.simulation.machine import Machine
 from standfast.devtools.simulation.scenario import Scenario
 from standfast.devtools.simulation.timeline import Timeline, derive_rng
@@ -32,6 +32,7 @@ from standfast.wire.replica_agent import (
 
 TICK_MS = 200
 PATIENCE_MS = 6_000  # how long the operator watches a complete cluster without a primary
+DETACH_MS = (0, 0, 0, 300, 2_500)  # how long a receiver keeps confirming after the order to leave its source
 IDENTITY = "simulated"
 
 
@@ -52,6 +53,7 @@ class Server:
         self.prepared_ms = 0  # the end of its checkpoint before a switchover
         self.conditions: tuple[ReplicaCondition, ...] = ()
         self.replay_lag = 0
+        self.old_source, self.detached_ms = "", 0  # its receiver outlasts an order until then
 
     @property
     def is_up(self) -> bool:
@@ -91,6 +93,9 @@ class ReplicatedDatabase:
         self._time, self._chronicle, self._counts = time, chronicle, counts
         self._reach, self._ask = reach, ask
         self._is_async = scenario.replication.policy is ReplicationPolicy.ASYNC
+        self._requires_quorum = bool(scenario.quorum_services)
+        self._has_own_network = scenario.has_replication_network
+        self._newest_primary: Server | None = None
         self._faults_end_ms = scenario.faults_end_ms
         self._rng = derive_rng(scenario.seed, "database")
         self._numbers = count(1)
@@ -150,6 +155,7 @@ class ReplicatedDatabase:
             for standby in self._list_followers(server) if operation is AgentOperation.DEMOTE else ():
                 self._send_log(server, standby)
             server.is_promoted, server.order = False, ReplicaOrder(node=machine.name)
+            server.detached_ms = 0
             server.ready_ms = self._time.now_ms + self._rng.choice((0, 0, 0, 700))
         return outcome
 
@@ -168,6 +174,9 @@ class ReplicatedDatabase:
         ):  # nothing may be left that tells of a destroyed write
             missing &= {write for other in self._servers.values() for write in other.log}
         rivals = sum(other.is_writable for other in self._servers.values() if other is not server)
+        if self._requires_quorum:  # K1 permits only lost rivals, and `_write` judges what they acknowledge
+            self._counts["replicas: promoted beside a primary"] += rivals
+            self._newest_primary, server.detached_ms, rivals = server, 0, 0
         self._chronicle.append(
             ReplicaPromoted(self._time.now_ms, server.machine.nodeid, len(missing), rivals)
         )
@@ -184,6 +193,9 @@ class ReplicatedDatabase:
             server.barrier, server.confirmed = len(server.log), {}
         if order.is_switchover and not server.order.is_switchover:
             server.prepared_ms = self._time.now_ms + self.checkpoint_ms
+        if self._requires_quorum and server.order.source not in ("", order.source):
+            server.old_source = self._get_source(server)
+            server.detached_ms = self._time.now_ms + self._rng.choice(DETACH_MS)
         server.order, source = order, self._servers.get(order.source)
         if source and order.may_rebuild and source.is_writable and self._are_connected(server, source):
             self._rebuild_if_needed(server, source)
@@ -196,6 +208,7 @@ class ReplicatedDatabase:
             position=len(server.log),
             replay_lag=server.replay_lag,
             conditions=server.conditions,
+            is_detached=order.must_detach and self._get_source(server) == order.source,
         )
         if server.is_writable:
             self._write(server)
@@ -227,13 +240,18 @@ class ReplicatedDatabase:
         server.log = source.log[: max(1, len(source.log) - self._rng.randrange(20))]
 
     def _are_connected(self, one: Server, other: Server) -> bool:
-        return one.is_up and other.is_up and self._reach(one.machine.nodeid, other.machine.nodeid)
+        if not (one.is_up and other.is_up):
+            return False
+        return self._has_own_network or self._reach(one.machine.nodeid, other.machine.nodeid)
+
+    def _get_source(self, server: Server) -> str:
+        return server.old_source if self._time.now_ms < server.detached_ms else server.order.source
 
     def _list_followers(self, source: Server) -> list[Server]:
         return [
             server
             for server in self._servers.values()
-            if server.order.source == source.machine.name
+            if self._get_source(server) == source.machine.name
             and self._are_connected(server, source)
             and server.identity == source.identity
             and 0 < len(server.log) <= len(source.log)
@@ -255,7 +273,11 @@ class ReplicatedDatabase:
         for standby in self._list_followers(server):
             self._send_log(server, standby)
         if server.is_writable and not self._is_async:
-            self._acknowledged.update(server.log[server.history[-1].start : server.count_committed()])
+            committed = set(server.log[server.history[-1].start : server.count_committed()])
+            newest = self._newest_primary or server
+            if newest is not server and committed.difference(self._acknowledged, newest.log):
+                self._chronicle.append(WriteLost(self._time.now_ms, server.machine.nodeid))
+            self._acknowledged |= committed
 
     def _tick(self) -> None:
         self._time.call_in(TICK_MS, self._tick)

@@ -54,7 +54,10 @@ from standfast.devtools.simulation.scenarios.full_stop import draw_full_stop_sce
 from standfast.devtools.simulation.scenarios.maintenance import draw_maintenance_scenario
 from standfast.devtools.simulation.scenarios.operations import add_operations, draw_operations_scenario
 from standfast.devtools.simulation.scenarios.quorum_disk import draw_quorum_disk_scenario
-from standfast.devtools.simulation.scenarios.replication import draw_replication_scenario
+from standfast.devtools.simulation.scenarios.replication import (
+    draw_detach_scenario,
+    draw_replication_scenario,
+)
 from standfast.devtools.simulation.scenarios.requires_quorum import draw_requires_quorum_scenario
 from standfast.devtools.simulation.scenarios.self_fencing import draw_self_fencing_scenario
 from standfast.devtools.simulation.scenarios.structural import draw_config_edit_scenario, draw_failovers
@@ -94,6 +97,7 @@ class ScenarioFamily(StrEnum):
     FAILOVERS = "failovers"  # the same clusters, which lose one node after the other
     MAINTENANCE = "maintenance"  # faults and manual moves in and around maintenance mode
     REPLICATION = "replication"  # a replicated database, with cold starts and erased disks
+    DETACH = "detach"  # the same with requires="quorum": its lost primary keeps running
     CLONES = "clones"  # clones, primaries, constraints, attributes and capacity
     OPERATIONS = "operations"  # the same clusters, with one operation or defect at a time
     READINESS = "readiness"  # operations or all faults, with readiness results that may be wrong
@@ -136,6 +140,7 @@ _SCENARIO_GENERATORS: dict[ScenarioFamily, Callable[[int], Scenario]] = {
     ScenarioFamily.STRUCTURE: draw_config_edit_scenario,
     ScenarioFamily.FAILOVERS: draw_failovers,
     ScenarioFamily.REPLICATION: draw_replication_scenario,
+    ScenarioFamily.DETACH: draw_detach_scenario,
     ScenarioFamily.CLONES: draw_clone_scenario,
     ScenarioFamily.OPERATIONS: draw_operations_scenario,
     ScenarioFamily.MAINTENANCE: draw_maintenance_scenario,

@@ -46,7 +46,7 @@ class Scenario(Struct, frozen=True, kw_only=True):
     quorum_disk: QuorumDisk | None = None
     devices: tuple[Device, ...] = ()  # for fencing; empty: a socket of its own for each machine
     has_fence_device: bool = True
-    quorum_services: int = 0  # how many begin with requires="quorum"; requires `structural`
+    quorum_services: int = 0  # how many begin with requires="quorum"; requires `structural` or `replication`
     power_probe: bool = False  # with `devices`
     wires: NetworkTopology | None = None  # client network of a two-node cluster; None: not simulated
     readiness: bool = False  # nodes report whether services would start, sometimes wrongly
@@ -59,6 +59,7 @@ class Scenario(Struct, frozen=True, kw_only=True):
         None  # the seed of its clones and constraints, which updates change; requires `structural`
     )
     replication: Replication | None = None  # the first service is a replicated database
+    has_replication_network: bool = False  # partitions do not affect replication
     reader: bool = False  # with `replication`: a second service runs beside a standby
     writer: bool = False  # with `replication` and no `reader`: a second service runs beside the primary
     diskless: tuple[NodeId, ...] = ()  # machines that lose their files at power-off

@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
+from standfast.cluster.fencing.fence_waivers import requires_fencing
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replicas.catch_up import (
     CatchUp,
@@ -53,12 +54,13 @@ class ReplicaDriver:
 
     def get_order(self, instance: ServiceName) -> ReplicaOrder:
         """Return the order for an action other than `replicate`."""
-        session, name = self._get_participant().session, get_configured_name(instance)
-        if session.state is None or name not in session.state.replicas:
-            return ReplicaOrder(node=session.me.name)
-        view = CloneView(session.state, name)
-        order = build_order(session.state, view, session.me.nodeid)
-        return order or ReplicaOrder(node=session.me.name, nodes=view.nodes)
+        node, name = self._get_participant(), get_configured_name(instance)
+        state, me = node.session.state, node.session.me
+        order = ReplicaOrder(node=me.name)
+        if state is not None and name in state.replicas:
+            view = CloneView(state, name)
+            order = build_order(state, view, me.nodeid) or replace(order, nodes=view.nodes)
+        return replace(order, requires_quorum=not requires_fencing(node.session.config, name))
 
     def handle_state_change(self) -> None:
         """Start or wake the loops whose assignments have changed."""

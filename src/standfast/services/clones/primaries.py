@@ -78,6 +78,7 @@ def decide_primary(
             if obstacle.code in (
                 ReasonCode.PROMOTION_AWAITS_COPY,
                 ReasonCode.PROMOTION_AWAITS_DEMOTION,
+                ReasonCode.REPLICA_AWAITS_DETACH,
                 ReasonCode.REPLICA_AWAITS_POSITIONS,
             ):
                 return None

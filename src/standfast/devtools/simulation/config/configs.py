@@ -67,6 +67,9 @@ def build_initial_config(scenario: Scenario, version: int) -> model.Cluster:
             name, role = service_name(1), Role.SECONDARY if scenario.reader else Role.PRIMARY
             rule = Constraint(relation=Relation.COLOCATE, service=services[0].name, role=role)
             services += (model.Service(name=name, element=_build_service_element(name, 0), rules=(rule,)),)
+        services = tuple(
+            replace(s, requires_fencing=k >= scenario.quorum_services) for k, s in enumerate(services)
+        )
     cluster = model.Cluster(
         name="simulated",
         config_version=version,

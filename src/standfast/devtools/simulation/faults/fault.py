@@ -447,6 +447,13 @@ class Blow(StrEnum):
     RELOCATE = "relocate"  # an operator requests relocation of the first service on the node
 
 
+class LosePrimary(Struct, frozen=True, tag=True):
+    """Each machine that runs a primary is paused, is isolated, or loses its daemon or its power for `ms`."""
+
+    blow: Blow
+    ms: int
+
+
 class Aimed(Struct, frozen=True, tag=True):
     """A fault that ignores `skip` trigger events, fires `wait_ms` after the next one, and lasts `ms`."""
 
@@ -499,6 +506,7 @@ class HeuristicFails(Struct, frozen=True, tag=True):
 MachineFault = (
     Crash
     | CrashPrimary
+    | LosePrimary
     | EraseDisk
     | PowerCut
     | KillDaemon

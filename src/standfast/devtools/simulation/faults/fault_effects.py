@@ -99,9 +99,9 @@ def _inject_machine_fault(world: World, fault: faults.MachineFault) -> None:
         case faults.Crash():
             _apply_fault_effect(world, machines[fault.nodeid], Blow.CRASH, fault.off_ms)
         case faults.CrashPrimary():
-            for machine in machines.values():
-                if machine.roles:
-                    _apply_fault_effect(world, machine, Blow.CRASH, fault.off_ms)
+            _lose_primaries(world, Blow.CRASH, fault.off_ms)
+        case faults.LosePrimary():
+            _lose_primaries(world, fault.blow, fault.ms)
         case faults.EraseDisk():
             assert world.agents.database is not None
             _apply_fault_effect(world, machines[fault.nodeid], Blow.CRASH, fault.off_ms)
@@ -140,6 +140,12 @@ def _inject_machine_fault(world: World, fault: faults.MachineFault) -> None:
             _corrupt_replicated_state(world, machines[fault.nodeid])
         case _:
             assert_never(fault)
+
+
+def _lose_primaries(world: World, blow: Blow, ms: int) -> None:
+    for machine in world.machines.values():
+        if machine.roles:
+            _apply_fault_effect(world, machine, blow, ms)
 
 
 def _cut_power(world: World, fault: faults.PowerCut) -> None:

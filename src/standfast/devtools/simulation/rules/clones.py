@@ -39,7 +39,7 @@ class InstanceCount(InstanceRule):
         lost = [
             o for o in self.instances.unfenced if (o.service, o.is_primary) == (one.service, one.is_primary)
         ]
-        others = self.instances.list_peers(one) + lost
+        others = [o for o in self.instances.list_peers(one) + lost if not one.may_ignore(o)]
         if len(others) >= limit:
             yield f"{one} exceeds the limit of {limit}, beside {', '.join(map(str, others))}"
 
@@ -61,7 +61,11 @@ class Promotion(InstanceRule):
         if not is_replicated and read_score(one.list_definitions()[0], one.decision.attributes, "-1") < 0:
             yield f"{one} is promoted with a missing or negative score"
         for lost in self.instances.unfenced:
-            if lost.service == one.service and lost.nodeid in one.decision.victims:
+            if (
+                lost.service == one.service
+                and lost.nodeid in one.decision.victims
+                and not one.may_ignore(lost)
+            ):
                 yield f"{one} is promoted before {lost} is fenced"
 
     def check_step(self, step: Step) -> Iterator[str]:

@@ -75,6 +75,16 @@ class Instance(Struct, kw_only=True, eq=False):
         rules = self.list_requirements(with_soft=with_soft)
         return [rule for rule in rules if isinstance(rule, Constraint) and rule.relation is relation]
 
+    def may_ignore(self, lost: "Instance") -> bool:
+        """Return True for a replicated primary with requires="quorum" that was chosen while the other's node was lost."""
+        return (
+            self.is_primary
+            and lost.nodeid in self.decision.victims
+            and all(
+                s.clone and s.clone.replication and not s.requires_fencing for s in self.list_definitions()
+            )
+        )
+
     def is_target_of(self, rule: Constraint) -> bool:
         """Return True if the rule refers to it. Any copy may be a secondary."""
         return self.service == rule.service and self.is_primary == (rule.role is Role.PRIMARY)

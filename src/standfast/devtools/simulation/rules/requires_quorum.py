@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from itertools import combinations
 
-from standfast.conf.instances import is_copy
+from standfast.conf.instances import is_copy, make_primary_name
 from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.chronicle import Step
 from standfast.devtools.simulation.rules.verdict import Verdict, make_broken_verdict, make_held_verdict
@@ -28,9 +28,10 @@ class QuorumServices:
     def record_config(self, step: steps.ConfigActivatedOnNode) -> None:
         """Record the configuration that a machine uses from now on."""
         for service in step.services:
-            (self._known.discard if service.requires_fencing else self._known.add)(
-                (step.nodeid, service.name)
-            )
+            update = self._known.discard if service.requires_fencing else self._known.add
+            update((step.nodeid, service.name))
+            if service.clone and service.clone.replication:
+                update((step.nodeid, make_primary_name(service.name)))
 
     def may_overlap(self, *instances: tuple[NodeId, ServiceName]) -> bool:
         """Return True if none of these instances requires fencing on its own machine."""

@@ -2,6 +2,7 @@
 
 from random import Random
 
+from standfast.cluster.state import GRACE_MS
 from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.devtools.simulation.faults import fault as faults
 from standfast.devtools.simulation.faults.fault import Fault
@@ -10,6 +11,7 @@ from standfast.ids import NodeId
 from standfast.wire.operations import Operation
 
 ROUNDS = 30
+DETACH_ROUNDS = 8
 _WEIGHTS: dict[type[Fault], int] = {
     faults.PowerCut: 6,
     faults.EraseDisk: 6,
@@ -57,6 +59,39 @@ def draw_replication_scenario(seed: int) -> Scenario:
         reader=seed % 10 == 0,
         schedule=tuple(sorted(schedule, key=lambda one: one.at_ms)),
         faults_end_ms=at_ms + QUIET_MS,
+    )
+
+
+def draw_detach_scenario(seed: int) -> Scenario:
+    """Generate a scenario with requires="quorum", in which other faults strike while the primary is lost."""
+    rng = Random(f"{seed} detach")
+    ids = [NodeId(n) for n in range(1, rng.choice((3, 3, 3, 3, 4, 5)) + 1)]
+    kinds = _WEIGHTS | {faults.CutLink: 3, faults.KillAllDaemons: 5, faults.EraseDisk: 3}
+    weights = [weight * rng.choice((0.1, 1, 3)) for weight in kinds.values()]
+    at_ms, schedule = SETTLED_MS, []
+    for kind in rng.choices(list(kinds), weights, k=DETACH_ROUNDS):
+        at_ms += rng.randint(8_000, 25_000)
+        blow = rng.choice((faults.Blow.KILL, faults.Blow.FREEZE, faults.Blow.CUT_OFF, faults.Blow.CRASH))
+        delay_ms = GRACE_MS if blow is faults.Blow.KILL else 0  # until the node counts as lost
+        schedule.append(Scheduled(at_ms, faults.LosePrimary(blow, delay_ms + rng.randint(500, 10_000))))
+        if rng.random() < 0.6:
+            other_ms = at_ms + rng.choice((0, delay_ms)) + rng.randint(-2_000, 6_000)
+            schedule.append(Scheduled(other_ms, _draw_fault(rng, kind, ids)))
+        if rng.random() < 0.1:
+            update = faults.UpdateFile(rng.choice(ids), 0, "replication")
+            schedule.append(Scheduled(at_ms + rng.randint(-500, 2_000), update))
+    policy = rng.choice((ReplicationPolicy.DEGRADE, ReplicationPolicy.STRICT))
+    return Scenario(
+        seed=seed,
+        nodes=len(ids),
+        boot_ms=(500, 3_000),
+        replication=Replication(policy=policy, sync_standbys=rng.choice((1, 1, 2)), max_lag=50),
+        writer=rng.random() < 0.5,
+        quorum_services=rng.choice((1, 2, 2, 2)),
+        has_fence_device=rng.random() < 0.15,
+        has_replication_network=rng.random() < 0.5,
+        schedule=tuple(sorted(schedule, key=lambda one: one.at_ms)),
+        faults_end_ms=at_ms + 2 * GRACE_MS + QUIET_MS,
     )
 
 

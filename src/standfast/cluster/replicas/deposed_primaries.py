@@ -1,0 +1,55 @@
+"""Tracks the primaries that were replaced without fencing, so that none is adopted when its node returns.
+
+Part of `apply`. See docs/dev/decisions/durable-detach.md.
+"""
+
+from msgspec.structs import replace
+
+from standfast.cluster.entry import Inventory
+from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
+from standfast.cluster.replicas.replica_set import ReplicationRecord
+from standfast.cluster.state import ClusterState
+from standfast.conf.instances import make_primary_name
+from standfast.ids import NodeId, ServiceName
+
+
+def update_deposed_nodes(
+    state: ClusterState, name: ServiceName, record: ReplicationRecord
+) -> ReplicationRecord:
+    """Return a clone's next record, in which a replaced primary is deposed until it follows its successor."""
+    last = state.replicas[name].record
+    nodes = set(last.deposed if last else ())
+    if last and index_replicated_clones(state.config)[name].requires_quorum:
+        nodes.add(last.primary.node)
+    nodes -= {copy.node for copy in (record.primary, *record.attached)}
+    return replace(record, deposed=tuple(sorted(nodes)))
+
+
+def is_deposed(state: ClusterState, name: ServiceName, node: str | None) -> bool:
+    """Return True if a primary of this clone that runs on the node belongs to an earlier term."""
+    replicas = state.replicas.get(name)
+    return replicas is not None and replicas.record is not None and node in replicas.record.deposed
+
+
+def reject_deposed_roles(state: ClusterState, inventory: Inventory, sender: NodeId) -> Inventory:
+    """Return an inventory in which each primary that may have been replaced awaits its stop instead of running.
+
+    An unverified record cannot rule that out. Adopting such a primary would rewind its successor.
+    """
+    node = state.name_of(sender)
+    for name, replicas in sorted(state.replicas.items()):
+        if (role := make_primary_name(name)) not in inventory.running:
+            continue
+        is_uncertain = replicas.record is not None and not replicas.is_verified
+        if is_deposed(state, name, node) or (is_uncertain and CloneView(state, name).requires_quorum):
+            running = tuple(other for other in inventory.running if other != role)
+            inventory = replace(inventory, running=running, pending=(*inventory.pending, role))
+    return inventory
+
+
+def list_unfenced_primaries(state: ClusterState, view: CloneView) -> list[str]:
+    """Return the lost nodes that may still acknowledge writes although the primary role was released."""
+    replicas = state.replicas[view.name]
+    suspects = (replicas.record.primary.node,) if replicas.record and replicas.is_verified else view.nodes
+    lost = (state.name_of(victim.nodeid) for victim in state.fence.victims)
+    return [node for node in lost if view.requires_quorum and node in suspects]

@@ -1,0 +1,107 @@
+"""A database with requires="quorum" fails over without a fence device, and only if its primary can commit no more."""
+
+import pytest
+
+from standfast.cluster.apply import enqueue_operator_request
+from standfast.cluster.entry import Request
+from standfast.cluster.explanation.replica_status import list_replica_statuses
+from standfast.cluster.forecast.failure_forecast import forecast_node_failure
+from standfast.cluster.replicas.replica_set import ReplicaRequest
+from standfast.conf.policy_model import Replication, ReplicationPolicy
+from standfast.devtools.simulation.chronicle import ReplicaPromoted
+from standfast.devtools.simulation.faults.fault import (
+    Crash,
+    Cut,
+    Freeze,
+    KillAllDaemons,
+    KillDaemon,
+    PowerCut,
+)
+from standfast.devtools.simulation.run import run_world
+from standfast.devtools.simulation.scenario import Scenario, Scheduled
+from standfast.devtools.simulation.world import World
+from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
+
+FAULT_MS = 20_000
+LATE = 40_000
+CLONE = "service:s0"
+
+
+def build_world(*schedule, nosync=()):
+    """Inject faults at times relative to FAULT_MS. With this seed, node 1 is the first primary."""
+    scenario = Scenario(
+        seed=1,
+        nodes=3,
+        boot_ms=(1_000, 1_000),
+        replication=Replication(policy=ReplicationPolicy.DEGRADE, nosync=nosync),
+        writer=True,
+        quorum_services=2,
+        has_fence_device=False,
+        has_replication_network=True,
+        schedule=tuple(Scheduled(FAULT_MS + ms, fault) for ms, fault in schedule),
+        faults_end_ms=FAULT_MS + LATE + 10_000,
+    )
+    return World(scenario)
+
+
+def run_and_sample(world, ms=LATE - 1_000):
+    """Run a world to its end, and return the state that node 2 had this long after FAULT_MS."""
+    states = []
+    world.time.call_at(
+        FAULT_MS + ms, lambda: states.append(world.machines[2].daemon.participant.session.state)
+    )
+    assert run_world(world).violations == ()
+    return states[0]
+
+
+def list_promoted_nodes(world):
+    return [step.nodeid for step in world.chronicle if isinstance(step, ReplicaPromoted)]
+
+
+@pytest.mark.parametrize("nosync", [(), ("node3",)], ids=["two standbys", "one standby"])
+@pytest.mark.parametrize(
+    "fault",
+    [Crash(1, LATE), Cut((1,), LATE), Freeze(1, LATE), KillDaemon(1, LATE), PowerCut((LATE, 50, 50))],
+    ids=lambda fault: type(fault).__name__,
+)
+def test_primary_and_follower_fail_over_once_and_the_lost_node_rejoins(fault, nosync):
+    world = build_world((0, fault), nosync=nosync)
+    state = run_and_sample(world)
+    first, second = list_promoted_nodes(world)
+    assert first == 1 != second
+    records = map(state.service, ("primary:s0", "service:s1"))
+    assert [(record.state, record.owner) for record in records] == 2 * [("started", second)]
+
+
+def test_new_cluster_that_finds_both_primaries_keeps_the_successor():
+    world = build_world((0, KillDaemon(1, 25_100)), (25_000, KillAllDaemons((100, 100, 100))))
+    state = run_and_sample(world)
+    assert list_promoted_nodes(world) == [1, state.service("primary:s0").owner]
+
+
+def test_deposed_primary_does_not_take_the_vacant_role():
+    world = build_world((0, KillDaemon(1, 26_000)), (25_000, Crash(2, 20_000)), nosync=("node3",))
+    assert run_world(world).violations == ()
+    assert list_promoted_nodes(world) == [1, 2, 2]
+
+
+def test_primary_without_synchronous_standbys_is_awaited_and_keeps_running():
+    world = build_world((0, KillDaemon(1, LATE)), nosync=("node2", "node3"))
+    (status,) = list_replica_statuses(run_and_sample(world))
+    assert "waiting for the data of node1" in status.text
+    assert list_promoted_nodes(world) == [1]
+
+
+def test_force_is_refused_while_the_lost_primary_may_acknowledge_writes():
+    state = run_and_sample(build_world((0, KillDaemon(1, LATE)), nosync=("node2", "node3")))
+    data_id = state.replicas[CLONE].reports["node2"].report.data_id
+    change = ChangeReplica(action=ReplicaAction.FORCE, service=CLONE, node="node2", data_id=data_id)
+    request = ReplicaRequest(id="force", asked_by=2, change=change)
+    state = enqueue_operator_request(state, Request(view_id=state.begun_view, request=request))
+    assert "standfast fence confirm node1" in str(state.outcomes[-1].text)
+
+
+def test_forecast_expects_a_failover_without_fencing():
+    state = run_and_sample(build_world(), 0)
+    (failure,) = forecast_node_failure(state, 1, missed_ms=3_000).failures
+    assert {fate.service for fate in failure.fates if fate.target} == {"primary:s0", "service:s1"}
