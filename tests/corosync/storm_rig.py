@@ -7,7 +7,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager
 from functools import partial
 from typing import Self
 
@@ -168,40 +168,10 @@ class Rig:
         """Let everything in again."""
         self.shell(on, "nft 'add table inet storm; delete table inet storm'")
 
-    @contextmanager
-    def slow_wires(self, delay_ms: float, jitter_ms: float) -> Iterator[None]:
-        """Let each frame take so long from a node to its switch, and as long back, for the length of the block."""
-        with closing(channel.connect(self.lab.place.supervisor_socket)) as connection:
-            credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
-        there = ("nsenter", "--net", "--target", str(struct.unpack("3i", credentials)[0]))
-        wires: list[subprocess.Popen[bytes]] = []
+    def slow_wires(self, delay_ms: float, jitter_ms: float) -> AbstractContextManager[None]:
+        """Apply `delay_frames` to every node."""
         numbers = [machine.index for machine in self.lab.layout().machines if machine.name in self.names]
-        try:
-            for number in numbers:
-                batch = f"""link add wire{number} type veth peer name plug{number}
-link set wire{number} up
-link set plug{number} up
-"""
-                subprocess.run([*there, "ip", "-batch", "-"], input=batch.encode(), check=True)
-                ends = (f"port{number}", f"wire{number}", str(delay_ms), str(jitter_ms))
-                wires.append(
-                    subprocess.Popen(
-                        [*there, sys.executable, slow_wire.__file__, *ends], stdout=subprocess.PIPE
-                    )
-                )
-                assert wires[-1].stdout is not None
-                assert wires[-1].stdout.readline() == b"ready\n"
-            for number in numbers:  # at one moment, so that nobody is cut off
-                batch = f"link set port{number} nomaster\nlink set plug{number} master switch{number}\n"
-                subprocess.run([*there, "ip", "-batch", "-"], input=batch.encode(), check=True)
-            yield
-        finally:
-            for number in numbers:
-                batch = f"link set port{number} master switch{number}\nlink del wire{number}\n"
-                subprocess.run([*there, "ip", "-force", "-batch", "-"], input=batch.encode(), check=False)
-            for wire in wires:
-                wire.terminate()
-                wire.communicate()
+        return delay_frames(self.lab, numbers, delay_ms, jitter_ms)
 
     def fill_disk(self, on: str, folder: str) -> None:
         """Let a node's folder be on a disk without room."""
@@ -343,3 +313,36 @@ link set plug{number} up
 def now_ms() -> float:
     """The monotonic clock, which all machines of a lab share."""
     return time.monotonic() * 1000
+
+
+@contextmanager
+def delay_frames(lab: Lab, numbers: Sequence[int], delay_ms: float, jitter_ms: float) -> Iterator[None]:
+    """Delay each frame between the machines with these indexes and their switches, in both directions."""
+    with closing(channel.connect(lab.place.supervisor_socket)) as connection:
+        credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
+    there = ("nsenter", "--net", "--target", str(struct.unpack("3i", credentials)[0]))
+    wires: list[subprocess.Popen[bytes]] = []
+    try:
+        for number in numbers:
+            batch = f"""link add wire{number} type veth peer name plug{number}
+link set wire{number} up
+link set plug{number} up
+"""
+            subprocess.run([*there, "ip", "-batch", "-"], input=batch.encode(), check=True)
+            ends = (f"port{number}", f"wire{number}", str(delay_ms), str(jitter_ms))
+            wires.append(
+                subprocess.Popen([*there, sys.executable, slow_wire.__file__, *ends], stdout=subprocess.PIPE)
+            )
+            assert wires[-1].stdout is not None
+            assert wires[-1].stdout.readline() == b"ready\n"
+        for number in numbers:  # at one moment, so that nobody is cut off
+            batch = f"link set port{number} nomaster\nlink set plug{number} master switch{number}\n"
+            subprocess.run([*there, "ip", "-batch", "-"], input=batch.encode(), check=True)
+        yield
+    finally:
+        for number in numbers:
+            batch = f"link set port{number} master switch{number}\nlink del wire{number}\n"
+            subprocess.run([*there, "ip", "-force", "-batch", "-"], input=batch.encode(), check=False)
+        for wire in wires:
+            wire.terminate()
+            wire.communicate()

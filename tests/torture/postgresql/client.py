@@ -4,6 +4,7 @@ usage: client.py JOURNAL VIRTUAL_IP NODE...
 
 It writes numbered rows to the virtual IP and to every server that accepts them, probes each server on its node's own
 address, consumes replication slots, and appends what it learns to the journal.
+VIRTUAL_IP may also be a list of hosts, separated by commas, among which libpq finds the primary.
 It calls libpq directly, so that a connection costs no process.
 """
 
@@ -50,7 +51,8 @@ _libpq.PQgetvalue.restype = ctypes.c_char_p
 
 class Connection:
     def __init__(self, host: str) -> None:
-        self._handle = ctypes.c_void_p(_libpq.PQconnectdb(f"host={host} {CONNINFO}".encode()))
+        choice = "target_session_attrs=read-write connect_timeout=2" if "," in host else ""
+        self._handle = ctypes.c_void_p(_libpq.PQconnectdb(f"host={host} {CONNINFO} {choice}".encode()))
 
     def query(self, sql: str) -> str:
         """Return the first value of a statement's result. Raises ConnectionError unless it has succeeded."""

@@ -1,0 +1,74 @@
+"""What the agent ensures for a failover without fencing, with real servers. The test gives the orders."""
+
+import os
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+from tests.contract.agents.postgresql_copies import MARKS, Copy, create_template, open_copies  # noqa: F401
+from tests.support.waiting import eventually
+
+from standfast.wire.postgresql_names import derive_standby_name
+
+pytestmark = MARKS
+
+AS_POSTGRES = {"user": "postgres", "cwd": "/", "stdout": subprocess.DEVNULL}
+
+
+def can_log_in(copy: Copy, conninfo: str) -> bool:
+    words = (f"{copy.bindir}/psql", "-Xw", "-cIDENTIFY_SYSTEM", f"{conninfo} replication=true")
+    return subprocess.call(words, **AS_POSTGRES) == 0
+
+
+def test_detached_copy_confirms_nothing_and_a_stop_releases_no_commit(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        a.synchronize(b)
+        conninfo, startup = b.query("show primary_conninfo"), b.find_pid("startup")
+        assert can_log_in(b, conninfo)
+        os.kill(startup, signal.SIGSTOP)
+        confirmed = int(
+            a.query(
+                "insert into t values (1)",
+                "select flush_lsn - '0/0' from pg_stat_replication where sync_priority > 0",
+            )
+        )
+
+        b.give_order(requires_quorum=True, must_detach=True)
+        position = b.wait_for(lambda report: report.is_detached).position
+        assert position >= confirmed
+        assert not can_log_in(b, conninfo), "the startup process could still start a receiver"
+
+        with subprocess.Popen(a.build_psql("insert into t values (2)"), **AS_POSTGRES) as client:
+            try:
+                eventually(lambda: a.query("select 1 from pg_stat_activity where wait_event = 'SyncRep'"))
+                os.kill(startup, signal.SIGCONT)
+                b.crash()
+                b.call("start")
+                assert b.wait_for(lambda report: report.is_detached).position == position
+            finally:
+                a.call("demote")
+        assert client.returncode == 2
+
+
+@pytest.mark.parametrize("has_password", [False, True], ids=["another role", "the cluster's role"])
+def test_foreign_receiver_is_remembered_after_it_was_disconnected(template: Path, has_password: bool) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        a.synchronize(b)
+        a.order = replace(a.order, requires_quorum=True)
+        local = f"host={a.folder} port=15432 application_name={derive_standby_name(b.node)}"
+        conninfo = b.query("show primary_conninfo") if has_password else local
+        words = (f"{a.bindir}/pg_receivewal", "--synchronous", "--no-loop", "-D", b.folder, "-d", conninfo)
+        with subprocess.Popen(words, **AS_POSTGRES) as receiver:
+            try:
+                a.wait_for(lambda _report: receiver.poll() is not None)
+            finally:
+                receiver.kill()
+        report = a.wait_for(bool)
+        assert (report.has_drifted, report.has_passed_barrier) == (True, False)
+        assert "a foreign receiver" in report.problem
+        os.utime(a.work / "foreign-receiver", (0, 0))
+        a.wait_for(lambda report: report.has_passed_barrier)
