@@ -22,6 +22,7 @@ NOT_STREAMING_S = 30
 LOG_TAIL_BYTES = 16384
 DROPPED_MARK = "dropped"  # in the agent's directory while the order has `is_dropped`
 NOREAD_MARK = "noread"  # likewise, for `refuses_reads`
+UNFENCED_MARK = "unfenced"  # likewise, for `requires_quorum`; every order renews it
 
 _STANDBY_NAMES = re.compile(r"ANY ([0-9]{1,9}) \((.*)\)")
 _RECEIVER_ERROR = re.compile(
@@ -45,6 +46,12 @@ def add_service_conditions(instance: Instance, report: ReplicaReport) -> Replica
         elif instance.order.may_rebuild:
             condition = _assess_standby(instance, report)
     return replace(report, conditions=(*report.conditions, condition)) if condition else report
+
+
+def count_awaited_standbys(instance: Instance) -> int:
+    """Return how many confirmations a commit needs, according to the setting that the server has last shown."""
+    setting = _STANDBY_NAMES.fullmatch(instance.state.loaded_standby_names)
+    return int(setting[1]) if setting else 0
 
 
 def find_receiver_error(log: str) -> str:

@@ -28,7 +28,12 @@ from standfast.agents.postgresql import (
     standby,
     stopped_wal,
 )
-from standfast.agents.postgresql.conditions import DROPPED_MARK, NOREAD_MARK, add_service_conditions
+from standfast.agents.postgresql.conditions import (
+    DROPPED_MARK,
+    NOREAD_MARK,
+    UNFENCED_MARK,
+    add_service_conditions,
+)
 from standfast.agents.postgresql.instance import Instance, switch_user, update_file
 from standfast.agents.postgresql.liveness import check_liveness
 from standfast.agents.postgresql.observer_process import maintain_observer, stop_observer
@@ -271,7 +276,7 @@ def _follow_order(instance: Instance, out: TextIO) -> ReplicaReport:
     instance.load_state()  # afterwards, since the worker writes it
     try:
         _prepare_work_directory(instance)
-        _publish_dropped_mark(instance)
+        _publish_marks(instance)
         report = standby.report_rebuild(instance) if is_rebuilding else _converge(instance, out)
     except (OperationError, OSError) as error:
         report = ReplicaReport(problem=str(error))
@@ -289,18 +294,20 @@ def _follow_order(instance: Instance, out: TextIO) -> ReplicaReport:
     return report
 
 
-def _publish_dropped_mark(instance: Instance) -> None:
-    """Tell the observer whether the cluster has dropped this standby."""
-    with suppress(OSError):  # a full disk must not hide the copy's position
-        if instance.order.is_dropped:
-            (instance.work / DROPPED_MARK).touch()
-        else:
-            (instance.work / DROPPED_MARK).unlink()
-    with suppress(OSError):
-        if instance.order.refuses_reads:
-            (instance.work / NOREAD_MARK).touch()
-        else:
-            (instance.work / NOREAD_MARK).unlink()
+def _publish_marks(instance: Instance) -> None:
+    """Pass those parts of the order to the observer that its health checks depend on."""
+    order = instance.order
+    marks = {
+        DROPPED_MARK: order.is_dropped,
+        NOREAD_MARK: order.refuses_reads,
+        UNFENCED_MARK: order.requires_quorum,
+    }
+    for name, applies in marks.items():
+        with suppress(OSError):  # a full disk must not hide the copy's position
+            if applies:
+                (instance.work / name).touch()
+            else:
+                (instance.work / name).unlink()
 
 
 def _converge(instance: Instance, out: TextIO) -> ReplicaReport:

@@ -10,11 +10,12 @@ from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s
 from standfast.agents.postgresql import archive, settings, slots, sql
-from standfast.agents.postgresql.instance import Instance, read_text, update_file
+from standfast.agents.postgresql.instance import Instance, is_recent, read_text, update_file
 from standfast.agents.postgresql.lowered_limits import apply_lowered_limits
 from standfast.agents.postgresql.observation import (
     BUNDLE,
     PrimaryView,
+    Sender,
     StandbyView,
     locate_history_file,
     observe_primary,
@@ -39,6 +40,7 @@ from standfast.wire.postgresql_names import derive_standby_name
 from standfast.wire.replica_agent import BRANCHES_MAX, ReplicaReport, ReplicaState, StandbyLink
 
 RELOAD_S_MAX = 20.0
+FOREIGN_S = 120.0  # how long a foreign receiver is expected to reconnect after it was disconnected
 WAKE_S = 0.1  # interval for waking the WAL summarizer during a promotion
 
 # Files with the output of a checkpoint that runs in the background.
@@ -184,8 +186,29 @@ def _map_flushed(instance: Instance, view: PrimaryView) -> dict[str, int]:
     return {nodes[one.name]: one.flushed for one in view.senders if one.is_link and one.name in nodes}
 
 
-def _list_foreign_senders(view: PrimaryView) -> list[int]:
-    return [one.pid for one in view.senders if one.is_synchronous and not one.has_role]
+def _list_foreign_senders(instance: Instance, view: PrimaryView) -> set[int]:
+    """Return the senders that can release commits, but do not serve a standby's role and slot."""
+
+    def select_pids(senders: tuple[Sender, ...]) -> set[int]:
+        return {
+            sender.pid
+            for sender in senders
+            if sender.is_synchronous and not (sender.has_role and sender.has_slot)
+        }
+
+    pids = select_pids(view.senders)
+    # A standby's own sender releases its slot just before it exits.
+    return pids and pids & select_pids(observe_primary(instance).senders)
+
+
+def _has_foreign_receiver(instance: Instance, view: PrimaryView) -> bool:
+    """Return whether a foreign receiver is connected, or could reconnect to a primary that nobody fences."""
+    stamp = instance.work / "foreign-receiver"
+    if not _list_foreign_senders(instance, view):
+        return instance.order.requires_quorum and is_recent(stamp, FOREIGN_S)
+    with suppress(OSError):
+        stamp.touch()
+    return True
 
 
 def _describe_drift(instance: Instance, view: PrimaryView) -> str:
@@ -194,7 +217,7 @@ def _describe_drift(instance: Instance, view: PrimaryView) -> str:
         return f'synchronous_standby_names was changed to "{view.standby_names}" outside the cluster'
     if view.standby_names and view.synchronous_commit not in {"on", "remote_apply"}:
         return f"synchronous_commit is {view.synchronous_commit}; set it to on"
-    return "a foreign receiver uses the name of a standby" if _list_foreign_senders(view) else ""
+    return "a foreign receiver uses the name of a standby" if _has_foreign_receiver(instance, view) else ""
 
 
 def _apply_standby_names(instance: Instance) -> None:
@@ -213,7 +236,7 @@ def _maintain_server(instance: Instance, view: PrimaryView) -> str:
     end_stalled_senders(instance, view)
     track_blocking_standbys(instance, view)
     try:
-        for pid in _list_foreign_senders(view):
+        for pid in _list_foreign_senders(instance, view):
             sql.query(instance, f"select pg_terminate_backend({pid})")
         if view.slots != set(map(derive_standby_name, peers)):
             sql.query(instance, sql.build_slot_script(peers))
