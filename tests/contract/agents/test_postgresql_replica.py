@@ -134,7 +134,7 @@ def test_links_of_the_database_user_give_no_access_to_files_of_root(template: Pa
         secret = a.folder.parent / "secret"
         secret.write_text("keep")
         secret.chmod(0o600)
-        for path in (a.work / "state.json", a.work / "pgpass", a.work / "postgresql.conf"):
+        for path in (a.work / "state.json", *a.work.glob("*pgpass"), a.work / "postgresql.conf"):
             path.unlink()
             path.symlink_to(secret)
             assert "Permission denied" in a.call("start", 1)

@@ -52,7 +52,7 @@ _PRIMARY = f"""
 _STANDBY = f"""
     select to_jsonb(r) from (select {_CONFIG_STATE},
         current_setting('primary_conninfo') as conninfo, {_VALID_SLOTS},
-        (select pid from pg_stat_wal_receiver) as receiver_pid,
+        (select max(pid) from pg_stat_activity where backend_type = 'walreceiver') as receiver_pid,
         exists(select from pg_stat_activity where backend_type = 'startup'
             and wait_event = 'RecoveryRetrieveRetryInterval') as is_wal_exhausted,
         exists(select from pg_stat_activity where backend_type = 'startup'
@@ -119,7 +119,7 @@ class StandbyView(Struct):
 
     conninfo: str
     slots: frozenset[str]
-    receiver_pid: int | None
+    receiver_pid: int | None  # also while it connects, when pg_stat_wal_receiver is still empty
     is_wal_exhausted: bool
     is_blocked: bool  # the replay waits for a session
     is_paused: bool

@@ -22,11 +22,12 @@ from standfast.agents.postgresql.file_settings import (
 )
 from standfast.agents.postgresql.instance import Instance, read_text, update_file
 from standfast.agents.postgresql.slots import list_slot_settings
-from standfast.agents.postgresql.sql import ROLE, build_conninfo, query, quote_value
+from standfast.agents.postgresql.sql import PASSWORD_FILE, ROLE, build_conninfo, query, quote_value
 from standfast.wire.postgresql_names import NAME_PREFIX, derive_standby_name
 
 RESERVE_FROM = 20  # the lowest max_connections of which the agent reserves some for pg_rewind
 
+_RECEIVER_PASSWORD_FILE = "pgpass"
 _ENFORCED = (
     "fsync=on",
     "full_page_writes=on",
@@ -81,7 +82,7 @@ def write_password_file(instance: Instance) -> None:
     A new password reaches the standbys first, but only a promotion gives it to the role. Until then they keep the old one.
     """
     escaped = re.sub(r"[:\\]", r"\\\g<0>", parameter(instance.env, "password"))
-    file, text = instance.work / "pgpass", f"*:*:*:{ROLE}:{escaped}\n"
+    file, text = instance.work / PASSWORD_FILE, f"*:*:*:{ROLE}:{escaped}\n"
     if read_text(file) in {"", text} or instance.order.is_primary or not _may_keep_password(instance):
         update_file(file, text)
 
@@ -97,11 +98,26 @@ def _may_keep_password(instance: Instance) -> bool:
 def build_primary_conninfo(instance: Instance) -> str:
     """Return the primary_conninfo for the current source, or "" if the copy is detached."""
     source = instance.state.source
-    return source and build_conninfo(instance, source, derive_standby_name(instance.order.node))
+    return source and build_conninfo(
+        instance, source, derive_standby_name(instance.order.node), _RECEIVER_PASSWORD_FILE
+    )
+
+
+def _write_receiver_password(instance: Instance) -> None:
+    """Let a new WAL receiver log in only to the current source.
+
+    A reload cannot ensure that: a startup process that has not acted on it starts receivers with the old setting.
+    """
+    file, host = instance.work / _RECEIVER_PASSWORD_FILE, instance.state.source.replace(":", r"\:")
+    if not host:
+        update_file(file, "")
+    elif line := read_text(instance.work / PASSWORD_FILE):
+        update_file(file, host + line.removeprefix("*"))
 
 
 def write_settings(instance: Instance) -> bool:
     """Save the agent's state and make the configuration files match it. Return whether one of them changed."""
+    _write_receiver_password(instance)
     instance.save_state()
     state = instance.state
     disk_mb = shutil.disk_usage(instance.data / "pg_wal").total // 2**20

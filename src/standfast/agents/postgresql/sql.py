@@ -24,6 +24,7 @@ from standfast.wire.postgresql_names import NAME_PREFIX, derive_standby_name
 
 ROLE = "standfast_replication"
 AGENT_ROLE = "standfast_agent"  # a superuser without a password, for the local socket only
+PASSWORD_FILE = "agent.pgpass"  # in the agent's directory
 QUERY_S_MAX = 3.0  # an election waits for the report of a copy whose server hangs
 FALLBACK_LOGIN_S = 60.0  # after this time, the agent tries its own role and an ordinary connection again
 
@@ -72,7 +73,9 @@ def quote_value(value: object) -> str:
     return "'" + str(value).replace("\\", "\\\\").replace("'", "\\'") + "'"
 
 
-def build_conninfo(instance: Instance, node: str, application: str = "standfast") -> str:
+def build_conninfo(
+    instance: Instance, node: str, application: str = "standfast", passfile: str = PASSWORD_FILE
+) -> str:
     """Return the connection string for another copy.
 
     With channel binding, the server proves that it knows the password, so its certificate needs no authority. libpq
@@ -80,7 +83,7 @@ def build_conninfo(instance: Instance, node: str, application: str = "standfast"
     """
     return (
         f"host={quote_value(node)} port={instance.port} user={ROLE} dbname=postgres application_name={application} "
-        f"passfile={quote_value(instance.work / 'pgpass')} sslmode=require channel_binding=require gssencmode=disable "
+        f"passfile={quote_value(instance.work / passfile)} sslmode=require channel_binding=require gssencmode=disable "
         f"sslrootcert={_NO_FILE} sslcert={_NO_FILE} "
         "connect_timeout=10 keepalives_idle=10 keepalives_interval=5 keepalives_count=4"
     )

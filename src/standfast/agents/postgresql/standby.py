@@ -167,21 +167,30 @@ def _is_stuck(instance: Instance, place: object) -> bool:
 
 
 def _detach(instance: Instance) -> StandbyView:
-    """Stop following the present source, and return the state once the server has reloaded its settings."""
+    """Stop following the present source, and return the state once the server has reloaded and has no WAL receiver.
+
+    The startup process would end the receiver, but may be stalled while that one still confirms commits.
+    """
     _set_source(instance, "")
     views: list[StandbyView] = []
 
-    def has_reloaded() -> bool:
-        views.append(observe_standby(instance))
-        return views[-1].conninfo == settings.build_primary_conninfo(instance)
+    def has_detached() -> bool:
+        views.append(view := observe_standby(instance))
+        if view.receiver_pid and not view.conninfo:
+            processes.terminate_child(instance, view.receiver_pid)
+        return not (view.receiver_pid or view.conninfo)
 
-    wait_until(has_reloaded, DETACH_S_MAX, processes.POLL_S)
+    wait_until(has_detached, DETACH_S_MAX, processes.POLL_S)
     return views[-1]
 
 
 def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
     order, state = instance.order, instance.state
-    view = _detach(instance) if state.source != order.source else observe_standby(instance)
+    needs_detach = state.source != order.source or (order.must_detach and not order.source)
+    view = _detach(instance) if needs_detach else observe_standby(instance)
+    if needs_detach and view.receiver_pid and order.requires_quorum:
+        # After a new source is set, this receiver could be taken for one that connects to it.
+        return _report_recovery(instance, "its WAL receiver has not exited yet")
     if replay.repair_replay(instance, view, out):
         return _report_recovery(instance)
     is_loaded = view.conninfo == settings.build_primary_conninfo(instance)
@@ -219,6 +228,7 @@ def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
         history=read_history(instance, view.timeline)[-BRANCHES_MAX:],
         position=view.position,
         replay_lag=max(0, view.position - view.replayed),
+        is_detached=order.must_detach and is_settled and not state.is_rewound,
         conditions=replay.list_replay_conditions(instance, view),
         pending_restart=view.pending_restart,
         problem=problem,
