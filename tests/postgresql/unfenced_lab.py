@@ -81,6 +81,7 @@ class UnfencedLab(OcfCluster):
             "shared_buffers = 8MB",
             "wal_level = logical",
             "wal_keep_size = 16MB",
+            "min_wal_size = 2MB",
             "logging_collector = on",
             "log_directory = '/var/log/postgresql'",
             "log_filename = 'server.log'",
