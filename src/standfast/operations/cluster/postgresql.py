@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from standfast.conf.edit import postgresql_edits
 from standfast.conf.edit.resource_edits import list_resources, set_resource
 from standfast.conf.edit.service_edits import clone_service, list_services
+from standfast.conf.load import load
 from standfast.conf.syntax.document import Document
 from standfast.errors import StandfastError
 from standfast.linux.tcp_ports import find_connection_errors
@@ -172,6 +173,7 @@ def _plan_handover(context: ClusterContext, request: AdoptPostgresql, nodes: tup
         context.reporter.warn(
             f"Patroni's REST API stops; if a load balancer checks it, add --health-port {patroni.rest_port or 'PORT'}"
         )
+    _offer_requires_quorum(context, request, change, nodes)
     changes = _describe_plan(request, takeover, [node for node in replicas if targets[node].changed])
     return AdoptionPlan(
         summary="",
@@ -183,6 +185,19 @@ def _plan_handover(context: ClusterContext, request: AdoptPostgresql, nodes: tup
         takeover=takeover,
         is_strict_later=is_strict_later,
     )
+
+
+def _offer_requires_quorum(
+    context: ClusterContext, request: AdoptPostgresql, change: ConfigChange, nodes: tuple[str, ...]
+) -> None:
+    """Warn if a copy's node cannot be fenced, as is usual under Patroni, and the database could do without that."""
+    cluster = load("cluster.conf", change.text.encode()).cluster
+    if cluster is None or len(cluster.nodes) < 3 or request.requires or request.replication == "async":
+        return
+    if unfenced := ", ".join(node.name for node in cluster.nodes if node.name in nodes and not node.methods):
+        context.reporter.warn(
+            f"without a fence device for {unfenced}, a failover waits for an operator; add --requires quorum"
+        )
 
 
 def _hand_over_servers(
