@@ -49,3 +49,38 @@ def test_stale_copy_is_promoted_only_by_force(tmp_path):
             assert node.status().clones[0].primaries == (node.name,)
             admin.send("/clusters/rig/do/move", name="service:db", force="yes", oath="yes")
             eventually(lambda: node.status().clones[0].primaries == (stale,))
+
+
+@pytest.mark.lab
+@pytest.mark.long
+@pytest.mark.timeout(300)
+@pytest.mark.skipif(not STATEFUL.exists(), reason="it needs resource-agents")
+def test_every_way_to_force_a_promotion_takes_effect(tmp_path):
+    with rig() as cluster:
+        cluster.start(cluster.conf(CLONE, join_s=120))
+        node = cluster.nodes[0]
+
+        def find_secondary():
+            return eventually(lambda: index_checked_secondaries(node.status()).get("service:db"))[0]
+
+        for command, undo in (
+            ("node standby {old} --yes", "node unstandby {old} --yes"),
+            ("service ban primary:db {old} --yes", "service clear db --yes"),
+            ("service disable copy:db@{old}", "service enable db"),
+            ("constraint add db require {new} --yes", "config rollback --yes"),
+        ):
+            new, old = find_secondary(), node.status().clones[0].primaries[0]
+            run(node, f"{command} --force".format(old=old, new=new))
+            eventually(lambda new=new: node.status().clones[0].primaries == (new,))
+            run(node, undo.format(old=old))
+
+        stale = find_secondary()
+        (primary,) = (one for one in cluster.nodes if one.name != stale)
+        run(primary, "down --services-only")
+        with agent(node) as port, running_console(tmp_path / "data") as lines:
+            admin = signed_in(tmp_path / "data", lines)
+            admin.call("/api/clusters", address=f"127.0.0.1:{port}", code=new_code(node))
+            eventually(lambda: "Force promotion" in admin.get("/clusters/rig/services/service:db").text)
+            assert node.status().clones[0].primaries == ()
+            admin.send("/clusters/rig/do/promote", name="service:db", node=stale, oath="yes")
+            eventually(lambda: node.status().clones[0].primaries == (stale,))

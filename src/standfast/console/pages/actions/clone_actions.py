@@ -50,7 +50,7 @@ def list_clone_actions(
             notes=("This activates a new version of cluster.conf.",),
             is_grave=True,
         )
-        return (action,)
+        return (*_iter_forced_promotion(cluster, service, values.get("node", "")), action)
     if service.service or not name.startswith("service:"):
         return ()
     settings = (f"{key}={values[key]}" for key in ("copies", "primaries") if values.get(key))
@@ -88,6 +88,28 @@ def list_copy_actions(
         if action.has_form and action.fields[0].name == "node" and node in action.fields[0].choices
     )
     return (*switchover, *list_service_actions(cluster, copy), *recovery)
+
+
+def _iter_forced_promotion(cluster: ClusterPicture, clone: CloneStatus, node: str) -> Iterator[Action]:
+    """Yield a forced move if the role is vacant because no copy that passed its replication check can take it."""
+    rows = (row for row in cluster.services if row.service == clone.name)
+    if clone.copies and any(row.waits_for == "successor" and not row.under_way for row in rows):
+        yield Action(
+            key="promote",
+            name=clone.name,
+            verb="Force promotion",
+            title=f"Force the promotion of a copy of {clone.name.removeprefix('service:')}",
+            arguments=("standfast", "service", "move", clone.name, node, "--force"),
+            forecast=(),
+            fields=(
+                ActionField(
+                    name="node", label="Node", choices={one: one for one in clone.copies}, is_required=True
+                ),
+            ),
+            notes=("Use this only if the former primary will not return.",),
+            acknowledgement=f"I accept the loss of every write that {node} lacks, even if it was acknowledged",
+            is_grave=True,
+        )
 
 
 def _iter_replica_actions(cluster: ClusterPicture, replica: ReplicaStatus, node: str) -> Iterator[Action]:
