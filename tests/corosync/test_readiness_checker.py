@@ -19,6 +19,7 @@ from standfast.cluster.tests.constrained_cluster import EMPTY_NODES, load_config
 from standfast.node.agents.installed_agents import add_ocf_agents, find_agents
 from standfast.node.services.readiness_inputs import collect_service_needs
 from standfast.resources.tree import build_trees
+from standfast.wire.guest_disks import DiskImage, GuestDisks
 from standfast.wire.readiness import FactKind, Listener, ServiceResult, ServiceToCheck
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
@@ -494,3 +495,23 @@ def test_validate_all_runs_only_on_request_and_one_that_hangs_delays_no_other_se
     assert "sesame" not in first
     assert second == "unknown: the check timed out after 3 s"
     eventually(lambda: "sleep 777" not in node.must("ps", "ax"), what="the agent is killed")
+
+
+@pytest.mark.long
+def test_definition_with_an_outdated_image_is_not_ready_and_differs(node):
+    disks = GuestDisks(
+        guest="one", current=(DiskImage("vda", "/overlay"),), outdated=(DiskImage("vda", "/base"),)
+    )
+    service = replace(build_service("vm hypervisor_uri=test:///default xmlfile=/t/one.xml"), disks=(disks,))
+
+    def check_image(path):
+        disk = f"<disk><source file='{path}'/><target dev='vda'/></disk>"
+        node.write("/t/one.xml", f"<domain><name>one</name><devices>{disk}</devices></domain>", 0o644)
+        return run_checker(build_request(service), node.within)["web"]
+
+    current, outdated = check_image("/overlay"), check_image("/base")
+    assert summarize(current) == "ready"
+    assert re.match("not-ready: .*/base is outdated", summarize(outdated))
+    assert "the disk list in the definition of one" in {
+        fact.name for fact in {*current.facts} - {*outdated.facts}
+    }

@@ -4,6 +4,7 @@ import pytest
 
 from standfast.cluster.participant_events import AttributeSubmitted, CheckFailed
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
+from standfast.cluster.tests.test_daemon_restarts import Cluster
 from standfast.cluster.tests.test_planned_switchover import report, start_cluster, write_clone
 from standfast.wire.accepted_loss import ACCEPTANCE_S_MAX, build_acceptance
 
@@ -128,3 +129,17 @@ def test_primary_moves_for_a_follower_only_to_a_good_copy():
     report_checks(cluster, passing={3})
     report_checks(cluster, passing={3})
     assert cluster.placed == {"primary:db": 3, "vip": 3}
+
+
+@pytest.mark.parametrize("is_checked", [False, True])
+def test_restart_of_all_daemons_promotes_no_stale_copy(is_checked):
+    cluster = Cluster(write_clone())
+    cluster.tell("drain 1 by=1")
+    for node in (2, 3) if is_checked else ():
+        report(cluster, node, passes=False)
+    cluster.restart()
+    for node in (2, 3):
+        report(cluster, node, passes=False)
+    assert cluster.placed == {}
+    cluster.tell("undrain 1 by=1")
+    assert cluster.placed == {"primary:db": 1}
