@@ -3,6 +3,7 @@
 from standfast.cluster.fencing.fence_deferral import find_reported_deferral, has_fencing_failed
 from standfast.cluster.fencing.fence_delays import compute_startup_grace_s
 from standfast.cluster.fencing.offline_nodes import is_exempt_from_fencing, list_unstopped_services
+from standfast.cluster.fencing.service_release import ROUTER_WAIT_S
 from standfast.cluster.membership import list_services_awaiting_fencing
 from standfast.cluster.state import ClusterState
 from standfast.fencing.domain import Victim
@@ -118,7 +119,7 @@ def describe_release_condition(victim: Victim) -> str:
     """Return what a service with requires="quorum" waits for before it fails over from a victim."""
     if victim.told == LAST_SEEN_STOPPING:
         return 'an operator runs "standfast cluster start"'
-    connected = "this node has a link and reaches its router"
+    connected = f"this node has a link, and reaches its router or has tried for {ROUTER_WAIT_S} s"
     return connected if victim.incarnation else f"it has had time to join, and {connected}"
 
 
