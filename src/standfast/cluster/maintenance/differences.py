@@ -105,7 +105,7 @@ class SurveyComparison:
         name = self._state.name_of(nodeid)
         if is_exempt_from_fencing(self._state, nodeid):
             text = "is absent and may still run services; they will start elsewhere without fencing"
-            self._report(DifferenceKind.ABSENT, name, text)
+            self._report(DifferenceKind.OFFLINE, name, text)
         elif self._state.node(nodeid) is None:
             self._report(DifferenceKind.CONFLICT, name, describe_omitted_node(name))
         elif gap := _describe_fencing_gap(self._state.config, nodeid):

@@ -64,6 +64,13 @@ def test_maintenance_begins_and_ends(degraded):
     assert degraded.list_hosts("vip") == [1]
 
 
+@pytest.mark.parametrize(("others", "hosts"), [("", [1]), (DB, [])], ids=["alone", "mixed"])
+def test_loss_during_maintenance_needs_force_only_if_a_service_requires_fencing(others, hosts):
+    cluster = UnfencedCluster(VIP, others)
+    cluster.tell("maintenance on by=1", "dies 2", "maintenance probe by=1", "maintenance off by=1")
+    assert (cluster.state.maintenance is None, cluster.list_hosts("vip")) == (bool(hosts), hosts)
+
+
 def test_full_stop_completes(degraded):
     degraded.tell("stop by=1")
     assert degraded.list_hosts("vip") == []

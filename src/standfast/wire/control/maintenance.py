@@ -56,6 +56,7 @@ class DifferenceKind(StrEnum):
     UNWANTED = "unwanted"
     DUPLICATE = "duplicate"  # needs `force`
     ABSENT = "absent"  # needs `force`
+    OFFLINE = "offline"  # an absent node whose fencing nothing requires
     CONFLICT = "conflict"  # an operator must resolve it
 
 
