@@ -12,7 +12,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(900), pytest.mark.long]
 
 ADDRESS = "10.77.0.150/24"
 DEMANDS = ("fence confirm", "fence device add", "be fenced", "not fenced", "been fenced", "may fence", "I41")
-QUERIES = ("status", "why vapp2", "forecast", "config check", "fence check")
+QUERIES = ("wait --timeout 60", "status", "why vapp2", "forecast", "config check", "fence check")
 
 
 def run(machine: BootedMachine, *commands: str) -> str:

@@ -82,7 +82,8 @@ WAIT_OPTIONS = (Option("--wait", "Wait for the affected services, and fail if on
     JSON,
     description="Waits until the cluster has quorum, all nodes are online or in standby, no fencing is pending, and no "
     "service is starting, stopping or being changed. The cluster is healthy if every enabled service then runs, "
-    "and its endpoints answer. With --timeout 0, the state is checked once.",
+    "and its endpoints answer. A lost node whose fencing nothing requires is not awaited. "
+    "With --timeout 0, the state is checked once.",
     exit_status="0 if settled and healthy, 1 if a service or GFS2 mount is unavailable, 2 for a usage error, 3 on timeout.",
 )
 def _run_wait(args: Invocation) -> int:
@@ -364,5 +365,7 @@ def _list_cluster_transitions(status: Status, *, needs_all_nodes: bool) -> Itera
     for node in status.nodes:
         if node.victim:
             yield f"{node.name} {'is lost' if node.fencing and node.fencing.is_exempt else 'must be fenced'}"
-        elif needs_all_nodes and not (node.manager or node.drained or node.estranged):
+        elif needs_all_nodes and not (
+            node.manager or node.drained or node.estranged or node.is_lost_unfenced
+        ):
             yield f"{node.name} is {'not ready' if node.online else 'offline'}"

@@ -297,6 +297,9 @@ def _build_node_statuses(
                 fencing=build_fencing_progress(victim, state, is_decided=is_decided)
                 if state and victim
                 else _find_loss_without_quorum(node, nodeid),
+                is_lost_unfenced=bool(state and state.fence.victim(nodeid))
+                and victim is None
+                and not _is_online(node, nodeid),
                 was_fenced=state is not None
                 and not _is_online(node, nodeid)
                 and describe_fenced_node(state, nodeid) is not None,

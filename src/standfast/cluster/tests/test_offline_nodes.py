@@ -51,6 +51,12 @@ def test_status_shows_an_offline_node(degraded):
     assert (status.fencing, status.nodes[1].victim, status.services[0].requires) == ((), False, "quorum")
 
 
+def test_only_a_failed_node_is_reported_as_lost(degraded):
+    assert read_status(degraded).nodes[1].is_lost_unfenced
+    degraded.tell("boots 2", "leave 2")
+    assert not read_status(degraded).nodes[1].is_lost_unfenced
+
+
 def test_decision_is_durable(degraded):
     degraded.tell("drain 1 by=1")
     assert is_store_durable(degraded.state)

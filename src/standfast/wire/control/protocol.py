@@ -285,6 +285,7 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     condition: str = ""  # a NodeCondition; see `Status.problems`
     fencing: FencingProgress | None = None  # of a victim
     was_fenced: bool = False  # it is offline because it was fenced
+    is_lost_unfenced: bool = False  # it is offline after a failure, and nothing requires its fencing
     has_alert_service: bool = False  # it is configured or running; False for all nodes before protocol 6
     in_rollout: bool = False  # a rollout is updating it
     impairment: str = ""  # why the node is impaired, if it is
