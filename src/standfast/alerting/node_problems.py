@@ -4,6 +4,7 @@ Pure.
 """
 
 from collections.abc import Iterator, Sequence
+from shlex import quote
 
 from msgspec.structs import replace
 
@@ -253,11 +254,17 @@ def _describe_victim(node: NodeStatus, fencing: FencingProgress, base: Problem) 
     match fencing.phase:
         case FencingPhase.FAILED:
             times = "once" if fencing.failures == 1 else f"{fencing.failures} times"
+            advice = f"fix the cause (fencing is retried), or power {node.name} off and confirm that"
+            if name := fencing.blocked_address.removeprefix("service:"):
+                advice = (
+                    f"to avoid the next such wait, run standfast service set {quote(name)} requires=quorum; "
+                    f"to end this one, power {node.name} off and confirm that"
+                )
             return replace(
                 confirmable,
                 kind=ProblemKind.FENCING_FAILED.value,
                 state=f"lost, fencing failed {times}",
-                advice=f"fix the cause (fencing is retried), or power {node.name} off and confirm that",
+                advice=advice,
             )
         case FencingPhase.MANUAL if fencing.remedy is not None:
             advice = (

@@ -6,11 +6,15 @@ from standfast.cluster.fencing.offline_nodes import is_exempt_from_fencing, list
 from standfast.cluster.fencing.service_release import ROUTER_WAIT_S
 from standfast.cluster.membership import list_services_awaiting_fencing
 from standfast.cluster.state import ClusterState
+from standfast.conf.checks.quorum_services import list_required_services
+from standfast.conf.model import walk_resources
 from standfast.fencing.domain import Victim
 from standfast.fencing.requested_fencing import find_running_fence_request
 from standfast.ids import NodeId
+from standfast.services.state.restart_needed import resolve_definitions
 from standfast.wire.control.maintenance import NOT_FENCED, describe_omitted_node
 from standfast.wire.health import FencingPhase, FencingProgress, Remedy, RemedyOperation, WarningFields
+from standfast.wire.protocol_versions import REQUIRES_QUORUM_SINCE
 from standfast.wire.reasons import EXPULSIONS, LAST_SEEN_STOPPING
 from standfast.wire.remedy_names import rename_commands
 
@@ -94,6 +98,7 @@ def build_fencing_progress(victim: Victim, state: ClusterState, *, is_decided: b
             cause=victim.last_failure if last is None else last.said,
             failures=_count_failures(victim),
             device="" if last is None else last.device,
+            blocked_address=_find_blocked_address(state, victim.nodeid),
         )
     elif victim.attempt or find_running_fence_request(state.fence.cuts, victim.nodeid, victim.incarnation):
         phase = FencingPhase.RUNNING
@@ -129,6 +134,19 @@ def describe_fencing_remedy(name: str) -> str:
         f"fix the cause (fencing is retried automatically), or power {name} off manually, then run: "
         f"standfast fence confirm {name}"
     )
+
+
+def _find_blocked_address(state: ClusterState, nodeid: NodeId) -> str:
+    """Return a service that waits for a node without a fence method although it has only virtual IPs, or ""."""
+    if (node := state.node(nodeid)) is None or node.methods or state.protocol < REQUIRES_QUORUM_SINCE:
+        return ""
+    waiting, trees = set(list_services_awaiting_fencing(state, nodeid)), resolve_definitions(state.config.rm)
+    for service in state.config.rm.services:
+        if service.name in waiting and service.requires_fencing and not list_required_services(service):
+            types = {resource.type for resource in walk_resources(trees[service.name].children)}
+            if types - {"action", "endpoint", "route"} == {"ip"}:
+                return service.name
+    return ""
 
 
 def _count_failures(victim: Victim) -> int:

@@ -101,6 +101,18 @@ def test_status_explains_why_a_late_attribute_has_no_effect():
     assert "may not know of requires=quorum" in status.services[0].because
 
 
+@pytest.mark.parametrize(
+    ("resource", "has_devices", "expected"),
+    [("", False, True), ("", True, False), ('<script name="s" file="/bin/s"/>', False, False)],
+)
+def test_status_suggests_the_attribute_for_a_blocked_address(resource, has_devices, expected):
+    service = make_service("vip", 1, requires="fencing", rules=resource)
+    cluster = UnfencedCluster(service, has_devices=has_devices)
+    cluster.tell("dies 2", "fenced 2 by=1 failed")
+    (problem,) = (p for p in read_status(cluster).problems if p.kind == ProblemKind.FENCING_FAILED)
+    assert ("standfast service set vip requires=quorum" in problem.advice) is expected
+
+
 def test_forecast_distinguishes_the_two_kinds_of_service():
     (failure,) = forecast_node_failure(UnfencedCluster(VIP, DB).state, 2, missed_ms=3000).failures
     assert {fate.service: fate.target for fate in failure.fates} == {
