@@ -83,6 +83,16 @@ def await_client(lab: Lab, address: str, node: str) -> None:
     await_output(lab, "core", f'{IN_CLIENT} curl -sSm1 --noproxy "*" "http://{address}/"', node)
 
 
+def assert_refused(lab: Lab, command: str, pattern: str) -> None:
+    before = run(lab, "vapp1", "cat /etc/cluster/cluster.conf")
+    done = lab.node("vapp1").run(("sh", "-ec", command))
+    assert done.returncode == 1, done.stdout + done.stderr
+    assert re.search(f"(?s){pattern}.*nothing was changed", done.stdout + done.stderr), (
+        done.stdout + done.stderr
+    )
+    assert run(lab, "vapp1", "cat /etc/cluster/cluster.conf") == before
+
+
 def start_provider(lab: Lab, command: str) -> None:
     run(lab, "core", f"setsid -f env {command} </dev/null >/run/provider.log 2>&1")
     await_output(lab, "core", "cat /run/provider.log; ss -ltn", r"LISTEN \d+ \d+ 10.1.4.1:5000")
@@ -96,6 +106,9 @@ def set_up_dns(lab: Lab) -> str:
     write_file(lab, "named.conf", NAMED_CONF.replace("POLICY", read_example("pointer-bind")), "core")
     run(lab, "core", "named -4 -n 1 -c /etc/cluster/named.conf")
     run(lab, "vapp2", "ip address add 10.2.4.202/24 dev eth0")
+    write_file(lab, "web.key", run(lab, "core", "tsig-keygen web"), "vapp1")
+    assert_refused(lab, read_example("pointer-dns"), "vapp1: .*BADSIG")
+    write_file(lab, "web.key", key, "vapp1")
     run(lab, "vapp1", read_example("pointer-dns"))
     await_client(lab, BY_NAME, "vapp1")
     return key
@@ -138,6 +151,8 @@ def test_client_follows_a_failover_by_dns_and_errors_restart_nothing(lab):
     write_file(lab, "web.key", key.replace("secret ", ""), "vapp2")
     await_output(lab, "vapp1", "standfast service check web", "not ready on vapp2")
     await_output(lab, "vapp1", "standfast status", "cannot be checked: .* BADSIG")
+    run(lab, "vapp1", "standfast resource set web www.example.com deadline=20")
+    assert_refused(lab, "standfast resource set web www.example.com key_file=/etc/typo.key --yes", "typo.key")
     run(lab, "vapp1", "standfast node restart-daemon")
     await_output(lab, "vapp1", "standfast status", "cannot be checked: .* BADSIG")
     shown = run(lab, "vapp2", "standfast status --json || true; cat /var/log/cluster/*.log")
@@ -226,7 +241,10 @@ def test_hetzner_address_follows_a_failover_once_the_token_is_valid(lab):
     variables = f"HCLOUD_ENDPOINT={PROVIDER}\nHOME=/run\nHCLOUD_TOKEN="
     write_file(lab, "hetzner.env", variables + token, "vapp1")
     write_file(lab, "hetzner.env", variables + revoked, "vapp2")
-    run(lab, "vapp1", read_example("pointer-hetzner"))
+    add_address, add_pointer = read_example("pointer-hetzner").strip().split("\n", 1)
+    run(lab, "vapp1", add_address)
+    assert_refused(lab, add_pointer, "vapp2: .*unable to authenticate")
+    run(lab, "vapp1", f"{add_pointer} --force")
     await_client(lab, "198.51.100.9", "vapp1")
     await_output(
         lab, "vapp1", "standfast service move web vapp2", "unable to authenticate.*nothing was stopped"

@@ -55,7 +55,10 @@ def check_departure(ask: _Ask, status: Status) -> None:
 
 
 def check_config_plan(ask: _Ask, plan: Plan) -> None:
-    """Raise StandfastError if a change of the configuration would move a primary to a stale copy."""
+    """Raise StandfastError if a change would add a pointer that does not work, or move a primary to a stale copy."""
+    if rejected := [obstacle.describe() for obstacle in plan.obstacles if obstacle.is_new_pointer]:
+        remedy = "correct the pointer or its credentials, or use --force with standfast resource add or set"
+        raise StandfastError("\n".join((*rejected, f"nothing was changed; {remedy}")), code="request-failed")
     moves = list_config_switchovers(plan)
     if moves and isinstance(status := ask(GetStatus(), timeout_s=CALL_S_MAX), Status):
         refuse_stale_successors(ask, status, moves)

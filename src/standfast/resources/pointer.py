@@ -19,6 +19,7 @@ from standfast.resources.value_rules import (
 )
 
 PLACEHOLDER = "{target}"
+ACCESS_PARAMETERS = ("name", "server", "port", "key_file", "environment_file", "get_command", "set_command")
 DEFAULTS = {"port": 53, "ttl": 10, "interval": 60, "deadline": 15}
 
 

@@ -249,7 +249,7 @@ class ConfigHandler:
         if objection is not None:
             overtaken = plan.overtaken or objection.reason == "not-newer"
             plan = replace(plan, services=(), untouched=(), refusals=objection.findings, overtaken=overtaken)
-        reply(await self._readiness.add_obstacles(plan, state, cluster))
+        reply(await self._readiness.add_obstacles(plan, state, cluster, is_rollback=bool(restores)))
 
     async def _reply_with_changes(self, document: str, reply: ReplyCallback) -> None:
         cluster = await self._load_newer_config(document, reply)

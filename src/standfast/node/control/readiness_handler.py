@@ -10,13 +10,15 @@ from standfast.cluster.services.readiness import describe_obstacle, get_instance
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.instances import get_configured_name, is_primary
-from standfast.conf.model import Cluster, ClusterNode
+from standfast.conf.model import Cluster, ClusterNode, walk_resources
 from standfast.ids import ServiceName
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.defect_answers import run_handler
 from standfast.node.control.peer_questions import PeerQuestionHandler
 from standfast.node.services.readiness_inputs import ServiceNeeds
+from standfast.resources.pointer import ACCESS_PARAMETERS
 from standfast.services.scheduler.placement import make_constraints
+from standfast.services.state.restart_needed import resolve_definitions
 from standfast.wire.control.config_plan import Plan, StartObstacle
 from standfast.wire.control.protocol import Answer, Failure
 from standfast.wire.control.readiness import (
@@ -26,6 +28,7 @@ from standfast.wire.control.readiness import (
     ReadinessQuestion,
 )
 from standfast.wire.protocol_versions import READINESS_SINCE
+from standfast.wire.readiness import Readiness
 
 PROPOSED_SERVICES_MAX = 100  # in one plan, running services first; no more could be checked in its time
 
@@ -58,18 +61,28 @@ class ReadinessHandler:
         else:
             self._tasks.create_task(run_handler(self._check_all_nodes(state, call, reply), reply))
 
-    async def add_obstacles(self, plan: Plan, state: ClusterState, new: Cluster) -> Plan:
+    async def add_obstacles(
+        self, plan: Plan, state: ClusterState, new: Cluster, *, is_rollback: bool
+    ) -> Plan:
         """Return the plan with the nodes on which the services that it starts or changes are not ready."""
         targets = {
             (get_configured_name(ServiceName(one.service)), one.after): ServiceName(one.service)
             for one in sorted(plan.services, key=lambda one: not one.before)
             if one.after and not is_primary(one.service) and one.what != "release"
         }
-        if not targets or state.protocol < READINESS_SINCE:
+        pointers: set[tuple[ServiceName, str]] = set()
+        if not (is_rollback or plan.refusals):
+            pointers = await asyncio.to_thread(_list_new_pointers, state.config, new)
+        if not (targets or pointers) or state.protocol < READINESS_SINCE:
             return plan
-        names = list(dict.fromkeys(name for name, _ in targets))[:PROPOSED_SERVICES_MAX]
+        names = list(dict.fromkeys(name for name, _ in (*sorted(pointers), *targets)))[:PROPOSED_SERVICES_MAX]
         questions = await asyncio.to_thread(self._build_questions, state, new, names)
-        answers = await asyncio.gather(*(self._ask_node(node, one) for node, one in questions.items()))
+        answers = await asyncio.gather(
+            *(
+                self._ask_node(node, replace(question, has_new_pointer=bool(pointers)))
+                for node, question in questions.items()
+            )
+        )
         causes = {
             (ServiceName(result.name), node.name): result.findings[0].cause
             for node, answer in zip(questions, answers, strict=True)
@@ -79,7 +92,17 @@ class ReadinessHandler:
             name = ServiceName(one.service)
             if one.what in {"relocate", "migrate"} and (cause := describe_obstacle(state, name, one.after)):
                 causes.setdefault((get_configured_name(name), one.after), cause)
-        obstacles = (StartObstacle(*key, cause, key in targets) for key, cause in sorted(causes.items()))
+        rejected = {
+            (ServiceName(result.name), node.name): finding.cause
+            for node, answer in zip(questions, answers, strict=True)
+            for result in answer.not_ready
+            for finding in result.findings
+            if finding.readiness is Readiness.NOT_READY and (result.name, finding.resource) in pointers
+        }
+        obstacles = (
+            StartObstacle(*key, cause, key in targets, key in rejected)
+            for key, cause in sorted((causes | rejected).items())
+        )
         return replace(plan, obstacles=tuple(obstacles))
 
     def _build_questions(
@@ -116,6 +139,21 @@ class ReadinessHandler:
         answer = await answers.get()
         assert isinstance(answer, ReadinessAnswer)
         return answer
+
+
+def _list_new_pointers(old: Cluster, new: Cluster) -> set[tuple[ServiceName, str]]:
+    """Return the service and TYPE:NAME of each pointer that is new, or that contacts its provider differently."""
+
+    def index_pointers(config: Cluster) -> dict[object, tuple[ServiceName, str]]:
+        return {
+            tuple(map(element.get, ACCESS_PARAMETERS)): (service, f"pointer:{element.get('name')}")
+            for service, tree in resolve_definitions(config.rm).items()
+            for element in walk_resources(tree.children)
+            if element.type == "pointer"
+        }
+
+    known = index_pointers(old)
+    return {pointer for access, pointer in index_pointers(new).items() if access not in known}
 
 
 def _list_active_nodes(state: ClusterState) -> list[ClusterNode]:

@@ -57,13 +57,14 @@ class DecisionPlan(Struct, frozen=True):
         return f"{self.service} is {words}; if a new service replaces it, that one will not be"
 
 
-class StartObstacle(Struct, frozen=True):
+class StartObstacle(Struct, frozen=True, omit_defaults=True):
     """Why a service would not start on a node. `is_target` means that the plan runs it there."""
 
     service: str
     node: str
     cause: str
     is_target: bool
+    is_new_pointer: bool = False  # the change adds a pointer that does not work there, and needs --force
 
     def describe(self) -> str:
         """Return the line for a plan."""

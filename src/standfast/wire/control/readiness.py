@@ -81,11 +81,12 @@ class CheckProposedServices(Struct, frozen=True, tag="check-proposed-services", 
 
     services: tuple[ServiceToCheck, ...]
     mount_points: tuple[str, ...] = ()
+    has_new_pointer: bool = False  # its provider may be slow, and a rejection prevents the change
 
     @property
     def timeout_s(self) -> float:
         """How long the node may take."""
-        return PLAN_CHECK_S_MAX
+        return CHECK_S_MAX if self.has_new_pointer else PLAN_CHECK_S_MAX
 
 
 class ReadinessAnswer(Struct, frozen=True, tag="readiness", kw_only=True):
