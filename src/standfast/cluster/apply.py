@@ -47,6 +47,7 @@ from standfast.cluster.rollout.rollout_state import RolloutReported, apply_rollo
 from standfast.cluster.services.agent_failures import record_agent_failure
 from standfast.cluster.services.endpoint_recovery import withhold_fencing
 from standfast.cluster.services.endpoints import apply_endpoint_report
+from standfast.cluster.services.floating_addresses import answer_waiting_requests
 from standfast.cluster.services.guest_disks import record_guest_disks
 from standfast.cluster.services.probation_end import (
     end_answered_outages,
@@ -217,7 +218,7 @@ def _apply_work_report(state: ClusterState, fact: entries.WorkFact, member: Memb
         case entries.ConfigWritten():
             return activation.apply_config_written(state, fact, sender)
         case HealthReported():
-            return _apply_health_report(state, member, fact)
+            return answer_waiting_requests(_apply_health_report(state, member, fact))
         case entries.ConfigOfferEnded():
             return membership.replace_member(state, replace(member, offered_version=0))
         case LinksAndMountsReported(seen=seen):

@@ -33,6 +33,7 @@ from standfast.cluster.maintenance.withdrawal import (
 )
 from standfast.cluster.node_removal import apply_removal_request
 from standfast.cluster.replication.releases import reset_newer_protocol_fields
+from standfast.cluster.services.floating_addresses import cancel_address_waits
 from standfast.cluster.state import (
     ClusterState,
     DrainRequest,
@@ -282,10 +283,11 @@ def _list_resource_definitions(config: Cluster) -> dict[str, object]:
 
 
 def _enter(state: ClusterState, request: MaintenanceRequest) -> ClusterState:
-    if activity := _describe_activity(state):
+    idle = cancel_address_waits(state)
+    if activity := _describe_activity(idle):
         return finish_request(state, request.id, Code.AGAIN, text=ReasonCode.TEXT(text=activity))
-    requests = tuple(replace(request, is_entering=True) if r is request else r for r in state.requests)
-    return _set_maintenance(replace(state, requests=requests), Maintenance(state.wall_s, request.purpose))
+    requests = tuple(replace(request, is_entering=True) if r is request else r for r in idle.requests)
+    return _set_maintenance(replace(idle, requests=requests), Maintenance(state.wall_s, request.purpose))
 
 
 def _describe_activity(state: ClusterState) -> str:

@@ -7,16 +7,23 @@ from enum import Enum, auto
 
 from msgspec.structs import replace
 
+from standfast.cluster.health_entries import Remark
 from standfast.cluster.services.scheduler_input import build_scheduler_context
-from standfast.cluster.state import ClusterState, NodeMaintenanceRequest
+from standfast.cluster.state import ClusterState, NodeMaintenanceRequest, finish_request
 from standfast.conf.model import Cluster, Service
 from standfast.ids import NodeId, ServiceName
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import index_instances
 from standfast.services.scheduler.coordinator_decisions import decide_next_step
 from standfast.services.state.proposal import ServiceRequest, Stop
-from standfast.services.state.record import ServiceRecord, ServiceState
+from standfast.services.state.record import ServiceRecord, ServiceState, add_possible_host
+from standfast.services.state.sorted_records import upsert_record
+from standfast.services.state.transitions import mark_gone_from_node, update_state_dependent_fields
 from standfast.services.work.reconcile import ServiceWork
+from standfast.wire.health import OverdueAction
+from standfast.wire.operations import Code
+from standfast.wire.protocol_versions import REQUIRES_QUORUM_SINCE
+from standfast.wire.reasons import ReasonCode
 
 
 class ConflictResponse(Enum):
@@ -36,12 +43,43 @@ def choose_conflict_response(state: ClusterState | None, work: ServiceWork) -> C
     if state is None or (record := state.service(work.name)) is None:
         return ConflictResponse.FAIL
     service = index_instances(state.config).get(work.name)
+    if state.maintenance is not None and record.owner is None:  # see `cancel_address_waits`
+        return ConflictResponse.WITHDRAW
     if service is None or service.requires_fencing or record.state is not ServiceState.STARTING:
         return ConflictResponse.FAIL
     if work.definition == record.definition and not _blocks_other_work(state, record, service):
         return ConflictResponse.WAIT
     is_requested = record.intent is not None and record.intent.request is not None
     return ConflictResponse.FAIL if is_requested else ConflictResponse.WITHDRAW
+
+
+def answer_waiting_requests(state: ClusterState) -> ClusterState:
+    """Fail each request whose start waits for an address, so that it blocks no command. The start keeps waiting."""
+    for record, remark in _list_address_waits(state):
+        if record.intent is not None and (request := record.intent.request) is not None:
+            detached = replace(record, intent=replace(record.intent, request=None))
+            state = replace(state, services=upsert_record(state.services, detached))
+            text = ReasonCode.TEXT(text=f"it starts once its address is free: {remark.text}")
+            state = finish_request(state, request, Code.FAIL, text=text)
+    return state
+
+
+def cancel_address_waits(state: ClusterState) -> ClusterState:
+    """Mark the starts that wait for an address as stopped, because maintenance mode begins.
+
+    Their nodes withdraw them, and remain possible hosts until they have confirmed that after the maintenance.
+    """
+    state = answer_waiting_requests(state)
+    because = ReasonCode.TEXT(text="maintenance mode has ended its wait for an address")
+    for record, _ in _list_address_waits(state):
+        assert record.owner is not None
+        stopped = add_possible_host(
+            mark_gone_from_node(record, record.owner, because, state.wall_s), record.owner
+        )
+        state = replace(
+            state, services=upsert_record(state.services, update_state_dependent_fields(record, stopped))
+        )
+    return state
 
 
 def index_possible_holders(state: ClusterState, me: NodeId) -> dict[ServiceName, object]:
@@ -55,6 +93,18 @@ def index_possible_holders(state: ClusterState, me: NodeId) -> dict[ServiceName,
         for name in _list_quorum_services(state.config)
         if (record := state.service(name)) is not None and record.owner == me
     }
+
+
+def _list_address_waits(state: ClusterState) -> list[tuple[ServiceRecord, Remark]]:
+    """Return the starting services whose owners report that another machine answers, with those reports."""
+    return [
+        (record, remark)
+        for member in state.members
+        for remark in member.remarks
+        if remark.check == OverdueAction.START and state.protocol >= REQUIRES_QUORUM_SINCE
+        if (record := state.service(remark.service)) is not None
+        if record.state is ServiceState.STARTING and record.owner == member.nodeid
+    ]
 
 
 @cache_by_identity

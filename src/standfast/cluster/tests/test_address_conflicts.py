@@ -2,9 +2,11 @@
 
 import pytest
 
-from standfast.cluster.participant_events import WorkEnded
+from standfast.cluster.health_entries import Remark
+from standfast.cluster.participant_events import HealthChecked, WorkEnded
 from standfast.cluster.services.floating_addresses import ConflictResponse, choose_conflict_response
 from standfast.cluster.tests.test_requires_quorum import FENCED_VIP, VIP, UnfencedCluster, make_service
+from standfast.wire.health import OverdueAction
 
 NAME = "service:vip"
 
@@ -52,3 +54,29 @@ def test_withdrawn_start_moves_on_without_a_failure():
     cluster.tell("settle")
     record = cluster.state.service(NAME)
     assert (record.owner, record.failed_on, cluster.state.fail_counts) == (3, (), ())
+
+
+def report_conflict(cluster):
+    remark = Remark(NAME, "another machine answers", OverdueAction.START.value)
+    cluster.world.feed(cluster.world.machines[1], HealthChecked(remarks=(remark,)))
+    return cluster.tell("settle")
+
+
+def test_request_is_answered_while_its_start_keeps_waiting():
+    cluster = UnfencedCluster(VIP)
+    cluster.tell("dies 2", f"ask -d {NAME} by=1", "agents by hand", f"ask -e {NAME} by=1")
+    assert "it starts once its address is free: another machine answers" in report_conflict(cluster)
+    assert (cluster.state.requests, get_response(cluster)) == ((), ConflictResponse.WAIT)
+    cluster.tell("drain 1 by=1")
+    assert get_response(cluster) is ConflictResponse.WITHDRAW
+
+
+def test_maintenance_withdraws_only_a_start_that_waits():
+    cluster = begin_takeover()
+    cluster.tell("maintenance on by=1")
+    assert cluster.state.maintenance is None
+    report_conflict(cluster)
+    cluster.tell("maintenance on by=1")
+    assert cluster.state.maintenance is not None
+    assert get_response(cluster) is ConflictResponse.WITHDRAW
+    assert cluster.state.service(NAME).may_run_on == (1,)
