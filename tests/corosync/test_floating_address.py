@@ -7,6 +7,7 @@ import shutil
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack
+from math import inf
 from pathlib import Path
 
 import pytest
@@ -29,6 +30,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timing]
 NAMES = ("vapp1", "vapp2")
 ADDRESSES = (ADDRESS, "fd00:10:1:4::150")
 PROTECTED = "10.1.4.160"
+ROUTER = "10.1.4.253"
 COROSYNC = "udp dport 5405"
 CONFLICT = f"another machine answers for {ADDRESS}"
 MERGE_MS_MAX = 2000
@@ -98,6 +100,19 @@ class Edge(Rig):
         self.await_responses(holder)
         return holder
 
+    def assert_prompt_merge(self, witness: str) -> None:
+        """Assert that 2 s after the witness sees a merge, one node has both addresses and answers every request."""
+        self.shell(witness, "until corosync-quorumtool -s | grep -q '^Nodes: *2'; do sleep 0.05; done")
+        deadline_ms = now_ms() + MERGE_MS_MAX
+        holder = self.await_merge()
+        self.passes(2 * MERGE_MS_MAX)
+        for address, client in zip(ADDRESSES, self.clients, strict=True):
+            periods = [
+                period for period in self.list_periods(address) if (period.until_ms or inf) > deadline_ms
+            ]
+            assert [period.node for period in periods] == [holder], (deadline_ms, periods)
+            assert {probe.node for probe in client.probes(deadline_ms)} == {holder}
+
     def await_conflict(self, name: str) -> None:
         def is_waiting() -> bool:
             status = self.status(name)
@@ -111,8 +126,8 @@ class Edge(Rig):
                 self.run(name, f"service move {service} {name} --yes --wait")
         self.await_responses(name)
 
-    def await_last_announcement(self) -> None:
-        for name in NAMES:
+    def await_last_announcement(self, *names: str) -> None:
+        for name in names or NAMES:
             eventually(
                 lambda name=name: self.node(name).run(["pgrep", "-x", "vip-announcer"]).returncode == 1
             )
@@ -186,21 +201,34 @@ def test_loss_of_cluster_traffic_moves_no_address(edge: Edge, holder: str, deaf:
 
 
 @pytest.mark.long
-def test_clients_follow_a_pause_and_a_resume(edge: Edge) -> None:
-    edge.place_services("vapp1")
+@pytest.mark.parametrize(("paused", "survivor"), [NAMES, NAMES[::-1]])
+def test_clients_follow_a_pause_and_a_resume(edge: Edge, paused: str, survivor: str) -> None:
+    edge.place_services(paused)
     protected = edge.list_periods(PROTECTED)
-    edge.lab.freeze("vapp1")
-    for other in ("vapp2", "core"):  # the kernel of a paused machine is silent too
-        edge.lab.cut("vapp1", other)
-    edge.await_responses("vapp2")
+    edge.lab.freeze(paused)
+    for other in (survivor, "core"):  # the kernel of a paused machine is silent too
+        edge.lab.cut(paused, other)
+    edge.await_responses(survivor)
+    edge.await_last_announcement(survivor)
     edge.lab.heal()
-    edge.lab.thaw("vapp1")
-    edge.await_merge()
+    edge.lab.thaw(paused)
+    edge.assert_prompt_merge(survivor)
     assert edge.list_periods(PROTECTED) == protected
 
 
 @pytest.mark.long
 def test_clients_reach_the_remaining_holder_within_two_seconds_of_a_merge(edge: Edge) -> None:
+    edge.place_services("vapp1")
+    edge.lab.cut(*NAMES)
+    edge.await_responses("vapp2")
+    edge.await_last_announcement()
+    assert [sorted(edge.list_holders(address)) for address in ADDRESSES] == [list(NAMES)] * 2
+    edge.lab.heal()
+    edge.assert_prompt_merge("vapp1")
+
+
+@pytest.mark.long
+def test_winner_of_a_merge_announces_after_a_slow_stop_of_the_loser(edge: Edge) -> None:
     edge.place_services("vapp1")
     protected = edge.list_periods(PROTECTED)
     hold = "/bin/sh -c 'touch /run/held; while [ -e /run/held ]; do sleep 0.05; done'"
@@ -281,3 +309,51 @@ def test_wait_for_an_address_blocks_no_command_and_only_a_protected_start_fails(
     edge.run("vapp1", "service delete new --yes --wait")
     edge.run("vapp1", f"service create fenced --resource ip address={taken} --force")
     edge.logs("agent.failed")
+
+
+@pytest.mark.long
+def test_dead_router_delays_a_failover_and_a_cold_start_but_prevents_neither(edge: Edge) -> None:
+    edge.shell("core", f"ip address add {ROUTER}/32 dev eth0")
+    edge.shell("vapp2", f"ip route replace default via {ROUTER}", "standfast node restart-daemon")
+    eventually(lambda: edge.shell("vapp2", f"grep -lsF {ROUTER} /var/lib/standfast/* || true"))
+    edge.await_merge()
+    edge.place_services("vapp1")
+    edge.shell("core", f"ip address del {ROUTER}/32 dev eth0")
+
+    def await_delayed_takeover() -> None:
+        edge.logs("vapp2 can no longer reach its router")
+        edge.passes(20_000)
+        assert edge.list_holders(ADDRESS) == []
+        edge.await_responses("vapp2")
+
+    edge.lab.kill("vapp1")
+    await_delayed_takeover()
+    edge.lab.kill("vapp2")
+    edge.begin().boot("vapp2")
+    edge.shell("vapp2", f"ip route replace default via {ROUTER}")
+    await_delayed_takeover()
+
+
+@pytest.mark.long
+def test_requested_start_reports_a_taken_address_and_can_be_cancelled(edge: Edge) -> None:
+    def request_start(command: str) -> None:
+        done = edge.node("vapp1").run(["standfast", "service", *command.split()], timeout_s=WAIT_S_MAX)
+        output = " ".join((done.stdout + done.stderr).split())
+        assert done.returncode == 1, output
+        assert CONFLICT in output
+
+    edge.place_services("vapp1")
+    edge.run("vapp1", "service disable vip")
+    edge.shell("core", f"ip address add {ADDRESS}/24 dev eth0")
+    for command in ("stop", "disable"):
+        request_start("enable vip")
+        edge.run("vapp1", f"service {command} vip")
+    for command in ("enable vip", "move vip vapp2", "restart vip"):
+        request_start(command)
+    edge.run("vapp1", "cluster maintenance on")
+    edge.shell("core", f"ip address del {ADDRESS}/24 dev eth0")
+    edge.passes(3000)
+    assert not set(NAMES).intersection(edge.list_holders(ADDRESS))
+    edge.run("vapp1", "cluster maintenance off --yes --wait")
+    edge.await_merge()
+    assert "agent.failed" not in edge.log()
