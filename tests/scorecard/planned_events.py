@@ -12,13 +12,17 @@ from tests.scorecard.planned_workloads import GALERA, GUEST, REPLICATED_MARIADB,
 
 
 class Command(NamedTuple):
-    """The arguments of `standfast`. If it exits with 0, `has_effect` must be true."""
+    """The arguments of `standfast`. If it exits with 0, `has_effect` must be true.
+
+    A move whose target fails may instead end on a third node, which `list_detours` returns and the output must name.
+    """
 
     arguments: str
     has_effect: Callable[[], bool]
     must_succeed: bool = True
     may_interrupt: bool = True  # if it succeeds
     may_fail_late: bool = False  # nothing can show the defect before the service has stopped
+    list_detours: Callable[[], list[str]] = list
 
 
 class Operator:
@@ -85,7 +89,11 @@ class Operator:
         write = f"| dd of={path} conv=notrunc"
         defect = Defect(rf"printf '\{Fault.CRASH:o}' {write}", rf"printf '\{Fault.NONE:o}' {write}")
         self._break(defect, self._target)
-        return self.move()._replace(must_succeed=False, may_fail_late=True)
+        return self.move()._replace(must_succeed=False, may_fail_late=True, list_detours=self._list_detours)
+
+    def _list_detours(self) -> list[str]:
+        nodes = locate_subject(self._lab, self._subject)
+        return [node.name for node in nodes if node not in (self._owner, self._target)]
 
     def _request_impossible_reload(self) -> Command:
         return Command(f"service reload {self._service}", lambda: False, must_succeed=False)

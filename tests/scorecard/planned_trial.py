@@ -24,6 +24,7 @@ class Result(NamedTuple):
     has_succeeded: bool
     began_s: float
     ended_s: float
+    output: str = ""
 
 
 class PlannedTrial(ExitStack):
@@ -68,7 +69,10 @@ def judge_command(command: Command, result: Result, client: Client) -> Iterator[
     if not client.is_served(result.ended_s):
         yield "down"
     if result.has_succeeded:
-        if client.failed_s > result.ended_s + ANSWER_S_MAX or not command.has_effect():
+        is_true = command.has_effect() or any(
+            f"runs on {node}" in result.output for node in command.list_detours()
+        )
+        if client.failed_s > result.ended_s + ANSWER_S_MAX or not is_true:
             yield "false success"
     elif command.must_succeed:
         yield "command failed"
@@ -129,4 +133,4 @@ def _run_command(lab: Lab, arguments: str) -> Result:
     print(f"$ standfast {arguments}  # exit {process.returncode} after {ended_s - began_s:.0f} s\n{output}")
     assert process.returncode != 2, "a usage error is not a refusal"
     assert "Traceback" not in output
-    return Result(process.returncode == 0, began_s, ended_s)
+    return Result(process.returncode == 0, began_s, ended_s, output)

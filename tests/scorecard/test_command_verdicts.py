@@ -18,6 +18,8 @@ INVALID = Command("service reload web", lambda: False, must_succeed=False)
         (VALID, False, 0, ["command failed"]),
         (VALID._replace(may_interrupt=False), True, 15, ["interrupted"]),
         (INVALID, True, 0, ["false success"]),
+        (INVALID._replace(list_detours=lambda: ["c"]), True, 15, []),
+        (INVALID._replace(list_detours=lambda: ["d"]), True, 15, ["false success"]),
         (INVALID, False, 0, []),
         (INVALID, False, 15, ["interrupted"]),
         (INVALID._replace(may_fail_late=True), False, 50, ["down"]),
@@ -28,5 +30,6 @@ def test_commands_are_judged(
 ) -> None:
     client = Client(WORKLOADS[0])
     client.served_s, client.failed_s = [40, 41, 42], failed_s
+    result = Result(has_succeeded, began_s=10, ended_s=20, output="web is moved and runs on c")
 
-    assert list(judge_command(command, Result(has_succeeded, began_s=10, ended_s=20), client)) == faults
+    assert list(judge_command(command, result, client)) == faults
