@@ -162,6 +162,7 @@ REMEDIES = {
     "I134": "See the agent's manual page, for example `man ocf_heartbeat_Filesystem`.",
     "I135": "Omit `monitor_link`, or set it to 1, on the addresses that clients use.",
     "I136": "Correct the attribute; the resource agent rejects this value.",
+    "I148": "Change the setting as the message says; the resource agent accepts it, but does not act on it.",
     "I400": "Move the element; see docs/reference/cluster-conf.md.",
     "I401": "Correct the attribute; see `man cluster.conf`.",
     "I402": "Remove one of the two settings.",

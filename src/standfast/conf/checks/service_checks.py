@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from standfast.conf.checks.findings import Finding, cite_line, error, warning
+from standfast.conf.checks.ignored_parameters import check_ignored_parameters
 from standfast.conf.checks.machine import MachineFacts
 from standfast.conf.resource_manager import parse_bare_address
 from standfast.conf.service_attributes import parse_dependency
@@ -70,6 +71,7 @@ def check_unloadable_resources(
     yield from _check_agent_availability(of_rm, machine)
     yield from _check_script_status_support(of_rm, machine.without_status)
     yield from _check_agent_parameter_values(of_rm, machine)
+    yield from check_ignored_parameters(of_rm)
     yield from _check_required_attributes(parts, machine)
     yield from _check_forbidden_children(places, machine.forbidden)
     yield from _check_instance_limits(places, machine.instances)
