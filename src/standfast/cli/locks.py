@@ -17,6 +17,7 @@ from standfast.linux.kernel_calls import create_memfd, set_child_subreaper
 from standfast.linux.lock_processes import format_marker
 from standfast.linux.process_table import list_process_tree
 from standfast.operations.daemon_client import describe_unexpected_response, make_daemon_client
+from standfast.quantities import parse_timeout_s
 from standfast.wire.control.locks import TIMEOUT_S_MAX, GetLocks, Locks, find_lock_name_error
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
@@ -29,13 +30,6 @@ _FORWARDED = frozenset(
     {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2}
 )
 _SI_KERNEL = 0x80
-
-
-def _parse_timeout(text: str) -> float:
-    with suppress(ValueError):
-        if 0 <= (seconds := float(text)) <= TIMEOUT_S_MAX:
-            return seconds
-    raise ValueError("expected a number of seconds, 0 or more")
 
 
 def _find_implied_subcommand(words: Sequence[str]) -> str:
@@ -66,7 +60,7 @@ Command("standfast lock", find_implied=_find_implied_subcommand)
     Option(
         "-t, --timeout <seconds>",
         "Give up after this time; 0: if the lock is not free",
-        convert=_parse_timeout,
+        convert=lambda text: parse_timeout_s(text, TIMEOUT_S_MAX),
     ),
     Option("-q, --quiet", "Do not report waiting or a timeout"),
     synopsis=("[--shared] [--timeout <seconds>] [--quiet] <name> -- <command>...",),

@@ -318,6 +318,7 @@ class _CommandLineParser:
 
 def _convert_value(parameter: Parameter, label: str, text: str) -> object:
     invalid = f'invalid value "{text}" for {label}'
+    text = text.lower() if text.lower() in parameter.choices else text
     if parameter.choices and text not in parameter.choices:
         from standfast.command_line.suggestions import describe_choices
 

@@ -22,6 +22,7 @@ from standfast.conf.service_attributes import parse_dependency
 from standfast.conf.syntax.document import BLANKS, Element
 from standfast.conf.syntax.values import parse_duration_s, read_flag, read_integer
 from standfast.ids import ServiceName
+from standfast.quantities import parse_size
 
 ALL = "all"
 CHECK_KINDS = ("ping", "link", "script")
@@ -29,16 +30,13 @@ CHECK_TIMES = ("interval", "timeout", "damping")
 VALUE_TESTS = (Comparison.EQUALS, Comparison.NOT_EQUALS, Comparison.MIN, Comparison.MAX)
 AMOUNT_MAX = 2**63 - 1
 
-_AMOUNT = re.compile(r"([0-9]{1,19}) ?(?:([KMGT])(?:i?B)?)?", re.IGNORECASE | re.ASCII)
+_AMOUNT = re.compile(r"[0-9]{1,19} ?(?:[KMGT](?:i?B)?)?", re.IGNORECASE | re.ASCII)
 
 
 def parse_amount(text: str) -> int | None:
     """Parse a capacity or demand such as "8" or "32G". The suffixes K, M, G and T are powers of 1024."""
-    match = _AMOUNT.fullmatch(text.strip(BLANKS))
-    if match is None:
-        return None
-    amount = int(match[1]) << 10 * " KMGT".index((match[2] or " ").upper())
-    return amount if amount <= AMOUNT_MAX else None
+    amount = parse_size(text) if _AMOUNT.fullmatch(text.strip(BLANKS)) else None
+    return amount if amount is not None and amount <= AMOUNT_MAX else None
 
 
 def read_keyword(element: Element, name: str) -> str:

@@ -3,6 +3,7 @@
 import errno
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TextIO
 
@@ -11,6 +12,7 @@ from msgspec import json
 from standfast.cli.rhcs import clustat
 from standfast.cli.services import status
 from standfast.cli.services.status_summary import SummaryStyle, render_summary
+from standfast.cli.times import TimeError, parse_past_time
 from standfast.cluster.explanation.status import build_cluster_status as status_of
 from standfast.cluster.participant import Participant
 from standfast.cluster.recording import RecordedEvent
@@ -116,9 +118,11 @@ def _read_secrets(file: str | None) -> list[str]:
 
 
 def _parse_time_option(text: str, last_ms: int) -> int:
-    try:
+    with suppress(ValueError):  # unlike other commands, replay takes milliseconds and later times
         return parse_time(text, last_ms)
-    except ValueError:
+    try:
+        return parse_past_time(text, last_ms)
+    except TimeError:
         raise ValueError(f'"{text}" is not a valid time; use 20:31:07 or 2026-05-01T20:31:07') from None
 
 

@@ -7,15 +7,14 @@ from msgspec import Struct, structs
 
 from standfast.conf.model import ResourceElement
 from standfast.conf.policy_model import ACTION_ROLES, Role
+from standfast.quantities import parse_whole_seconds
 
 TIME_S_MAX = 2**31 - 1  # longest duration in metadata or an attribute; a longer one is read as 0
 LEVEL_MAX = 100  # highest start or stop level of a child type
 RESERVED_TYPE = "action"  # <action> inside a resource overrides an action of its agent
 
-_UNITS_S = {"": 1, "s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800, "y": 31_536_000}
 # The possessive ++ prevents catastrophic backtracking on long runs of digits.
 _TIME = re.compile(r"(?:[0-9]++[smhdwy]?)+", re.IGNORECASE)
-_TIME_PART = re.compile(r"([0-9]+)([smhdwy]?)", re.IGNORECASE)
 _NUMBER = re.compile(r"\s*([+-]?[0-9]{1,18})")
 
 
@@ -129,9 +128,7 @@ def parse_duration_s(text: str) -> int | None:
     """
     if not _TIME.fullmatch(text.strip()):
         return None
-    total = sum(
-        _parse_bounded_integer(digits) * _UNITS_S[unit.lower()] for digits, unit in _TIME_PART.findall(text)
-    )
+    total = parse_whole_seconds(text) or 0
     return total if total <= TIME_S_MAX else 0
 
 
@@ -153,10 +150,6 @@ def is_true(text: str) -> bool:
         return number != 0
     word = text.strip().lower()
     return word.startswith("y") or word in ("true", "on")
-
-
-def _parse_bounded_integer(digits: str) -> int:
-    return int(digits) if len(digits) < 18 else TIME_S_MAX + 1
 
 
 def _override_default(parameter: Parameter, element: ResourceElement) -> Parameter:

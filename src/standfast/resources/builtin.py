@@ -29,7 +29,7 @@ from standfast.resources.value_rules import (
     WAIT,
     ParameterRole,
     Rule,
-    expect_choice,
+    make_choice_rule,
     make_identity_parameter_rule,
 )
 
@@ -119,7 +119,7 @@ _IP = AgentDeclaration(
         "address": make_identity_parameter_rule(_check_virtual_ip),
         "family": Rule(ParameterRole.START, _check_address_family),
         "sleeptime": WAIT,
-        "arp_probe": Rule(ParameterRole.TUNING, expect_choice("0 1 no yes false true off on", str.lower)),
+        "arp_probe": make_choice_rule(ParameterRole.TUNING, "0 1 no yes false true off on", str.lower),
     },
 )
 

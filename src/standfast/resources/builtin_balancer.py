@@ -21,17 +21,19 @@ from standfast.resources.value_rules import (
     PORT_MAX,
     ParameterRole,
     Rule,
-    expect_choice,
     expect_number,
     expect_pattern,
+    make_choice_rule,
     make_identity_parameter_rule,
     make_predicate_check,
+    make_seconds_rule,
     require_for_start,
 )
 
 SCHEDULERS = "rr wrr lc wlc lblc lblcr dh sh mh sed nq fo ovf"
 
 _IPVSADM = RequiredProgram("ipvsadm", ("ipvsadm",))
+_FORWARDING_ALIASES = {"nat": "masquerading", "dr": "gatewaying", "tun": "tunneling"}  # keepalived's names
 _TARGETS = ("check_url", "check_tcp", "check_command")
 _ENDPOINT_OPTIONS = ("status", "pattern", "server_name", "verify", "ca_file", "user")
 
@@ -132,12 +134,15 @@ LVS = AgentDeclaration(
     rules={
         "address": make_identity_parameter_rule(make_predicate_check(ip_address, "an IP address")),
         "port": make_identity_parameter_rule(expect_number(PORT_MAX)),
-        "protocol": Rule(ParameterRole.IDENTITY, expect_choice("tcp udp")),
+        "protocol": make_choice_rule(ParameterRole.IDENTITY, "tcp udp"),
         "fwmark": Rule(ParameterRole.IDENTITY, expect_number(2**31 - 1, lowest=1)),
         "servers": require_for_start(_check_real_servers),
-        "scheduler": Rule(ParameterRole.START, expect_choice(SCHEDULERS)),
-        "forwarding": Rule(ParameterRole.START, expect_choice("masquerading gatewaying tunneling")),
-        "persistent": Rule(ParameterRole.START, expect_number(2_678_400, "a number of seconds")),
+        "scheduler": make_choice_rule(ParameterRole.START, SCHEDULERS),
+        "forwarding": replace(
+            make_choice_rule(ParameterRole.START, "masquerading gatewaying tunneling"),
+            normalize=lambda text: _FORWARDING_ALIASES.get(text.lower(), text.lower()),
+        ),
+        "persistent": make_seconds_rule(ParameterRole.START, 2_678_400),
         "persistent_prefix": Rule(
             ParameterRole.TUNING,
             lambda name, text, values: expect_number(
@@ -152,7 +157,7 @@ LVS = AgentDeclaration(
             (*_TARGETS, *(CHECK_PREFIX + one for one in _ENDPOINT_OPTIONS)),
             Rule(ParameterRole.TUNING, _check_endpoint_setting),
         ),
-        "check_timeout": Rule(ParameterRole.TUNING, expect_number(15, "a number of seconds", lowest=1)),
+        "check_timeout": make_seconds_rule(ParameterRole.TUNING, 15, lowest=1),
         "check_retries": Rule(ParameterRole.TUNING, expect_number(10)),
     },
     program=_IPVSADM,

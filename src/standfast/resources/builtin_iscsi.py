@@ -1,6 +1,7 @@
 """Declarations of the built-in agents that export and import disks over iSCSI."""
 
 from standfast.conf.storage import iscsi
+from standfast.quantities import convert_to_seconds
 from standfast.resources.agent import Parameter
 from standfast.resources.declaration import (
     AgentDeclaration,
@@ -71,7 +72,8 @@ IMPORT = AgentDeclaration(
     maxinstances=1,
     rules={
         **dict.fromkeys(("name", "target", "portal"), _REQUIRED),
-        **dict.fromkeys(("lun", "initiator", "chap_user", "chap_password", "timeout"), _OPTIONAL),
+        **dict.fromkeys(("lun", "initiator", "chap_user", "chap_password"), _OPTIONAL),
+        "timeout": Rule(ParameterRole.START, iscsi.check_value, normalize=convert_to_seconds),
     },
     program=RequiredProgram("open-iscsi", ("iscsiadm",)),
     is_overridable=True,

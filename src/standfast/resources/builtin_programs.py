@@ -28,18 +28,18 @@ from standfast.resources.pointer import POINTER
 from standfast.resources.value_rules import (
     OPTIONAL_WORDS,
     PATH,
-    SECONDS,
     UNIT,
     WAIT,
     ParameterRole,
     Rule,
     check_command,
     declare_server_rules,
-    expect_choice,
     expect_number,
     expect_pattern,
+    make_choice_rule,
     make_identity_parameter_rule,
     make_predicate_check,
+    make_seconds_rule,
     require_for_start,
 )
 
@@ -93,7 +93,7 @@ PROCESS = AgentDeclaration(
     maxinstances=1,
     rules={
         "command": require_for_start(check_command),
-        "startup_wait": Rule(ParameterRole.START, SECONDS),
+        "startup_wait": make_seconds_rule(ParameterRole.START),
         "shutdown_wait": WAIT,
         "environment_file": Rule(ParameterRole.START, PATH),
         "umask": Rule(ParameterRole.START, expect_pattern("0?[0-7]{1,3}", "an octal mask, such as 027")),
@@ -126,7 +126,7 @@ HOOK = AgentDeclaration(
     rules={
         "after_start": Rule(ParameterRole.START, check_command),
         "before_stop": Rule(ParameterRole.START, check_command),
-        "deadline": Rule(ParameterRole.TUNING, expect_number(600, "a whole number", lowest=1)),
+        "deadline": make_seconds_rule(ParameterRole.TUNING, 600, lowest=1),
     },
     is_overridable=True,
     holds_nothing=True,
@@ -160,7 +160,7 @@ CRON = AgentDeclaration(
     maxinstances=1,
     rules={
         "command": require_for_start(check_command),
-        "interrupted": Rule(ParameterRole.START, expect_choice("again skip")),
+        "interrupted": make_choice_rule(ParameterRole.START, "again skip"),
         "path": require_for_start(PATH),
         "shutdown_wait": WAIT,
     },

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
+from standfast.quantities import parse_size
 from standfast.resources.agent import Parameter
 from standfast.resources.declaration import (
     KILL,
@@ -29,6 +30,7 @@ from standfast.resources.value_rules import (
     expect_number,
     make_identity_parameter_rule,
     make_predicate_check,
+    make_seconds_rule,
     require_for_start,
 )
 
@@ -137,6 +139,11 @@ def _check_seed_command(name: str, text: str, _values: Mapping[str, str]) -> str
     return "" if is_valid else f"{name} does not name the directory to restore into; write %p for it"
 
 
+def _convert_to_kilobytes(text: str) -> str:
+    size = parse_size(text.removesuffix("/s"))
+    return f"{size >> 10}k" if size and not text.isdigit() else text
+
+
 def _is_seed_rate(text: str) -> bool:
     found = re.fullmatch("([0-9]{1,7})([kM])", text)
     return found is not None and 32 <= int(found[1]) * (1024 if found[2] == "M" else 1) <= 2**20
@@ -200,9 +207,11 @@ POSTGRESQL_REPLICA = AgentDeclaration(
         "bindir": Rule(ParameterRole.START, PATH),
         "wal_directory": Rule(ParameterRole.TUNING, PATH),
         "seed_command": Rule(ParameterRole.TUNING, _check_seed_command),
-        "stall_timeout": Rule(ParameterRole.TUNING, expect_number(86400, "a number of seconds", lowest=5)),
+        "stall_timeout": make_seconds_rule(ParameterRole.TUNING, 86400, lowest=5),
         "seed_rate": Rule(
-            ParameterRole.TUNING, make_predicate_check(_is_seed_rate, "a rate from 32k to 1024M")
+            ParameterRole.TUNING,
+            make_predicate_check(_is_seed_rate, "a rate from 32k to 1024M"),
+            normalize=_convert_to_kilobytes,
         ),
         "port": Rule(ParameterRole.START, expect_number(PORT_MAX, "a port")),
     },

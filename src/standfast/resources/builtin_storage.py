@@ -22,9 +22,9 @@ from standfast.resources.value_rules import (
     Check,
     ParameterRole,
     Rule,
-    expect_choice,
     expect_number,
     expect_pattern,
+    make_choice_rule,
     make_identity_parameter_rule,
     make_predicate_check,
     require_for_start,
@@ -67,7 +67,7 @@ _DEVICE = make_predicate_check(
     "a device; write its path, or LABEL=... or UUID=...",
 )
 _LVM_NAME = expect_pattern(r"(?!-)[^/\s]+", "an LVM name; see: vgs, and lvs")
-_NFS_SERVER = Rule(ParameterRole.IDENTITY, expect_choice("kernel ganesha"))
+_NFS_SERVER = make_choice_rule(ParameterRole.IDENTITY, "kernel ganesha")
 
 _MOUNTPOINT = Parameter("mountpoint", "Mount point; created if missing", unique=True, required=True)
 _DEVICE_PARAMETER = Parameter(
@@ -124,9 +124,8 @@ FS = AgentDeclaration(
             _make_conditional_validator("fstype", "tmpfs", _DEVICE),
             start_needs=lambda values: values.get("fstype") != "tmpfs",
         ),
-        "fstype": Rule(
-            ParameterRole.START,
-            expect_choice("btrfs exfat ext2 ext3 ext4 f2fs jfs reiserfs tmpfs vfat vxfs xfs"),
+        "fstype": make_choice_rule(
+            ParameterRole.START, "btrfs exfat ext2 ext3 ext4 f2fs jfs reiserfs tmpfs vfat vxfs xfs"
         ),
     },
 )
@@ -156,7 +155,7 @@ CLUSTERFS = AgentDeclaration(
     rules={
         "mountpoint": make_identity_parameter_rule(PATH),
         "device": require_for_start(_DEVICE, ParameterRole.IDENTITY),
-        "fstype": Rule(ParameterRole.START, expect_choice("gfs gfs2 ocfs2")),
+        "fstype": make_choice_rule(ParameterRole.START, "gfs gfs2 ocfs2"),
     },
 )
 
@@ -186,7 +185,7 @@ NETFS = AgentDeclaration(
         "mountpoint": make_identity_parameter_rule(PATH),
         "host": make_identity_parameter_rule(make_predicate_check(bool, "a host")),
         "export": make_identity_parameter_rule(make_predicate_check(bool, "an export")),
-        "fstype": Rule(ParameterRole.IDENTITY, expect_choice("nfs nfs4 cifs", str.lower)),
+        "fstype": make_choice_rule(ParameterRole.IDENTITY, "nfs nfs4 cifs", str.lower),
     },
 )
 
@@ -225,7 +224,7 @@ LVM = AgentDeclaration(
     rules={
         "vg_name": make_identity_parameter_rule(_LVM_NAME),
         "lv_name": Rule(ParameterRole.IDENTITY, _LVM_NAME),
-        "activation": Rule(ParameterRole.START, expect_choice("exclusive shared")),
+        "activation": make_choice_rule(ParameterRole.START, "exclusive shared"),
     },
     program=RequiredProgram("lvm2", ("vgchange",)),
 )

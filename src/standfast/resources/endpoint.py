@@ -24,8 +24,7 @@ from standfast.resources.declaration import (
 from standfast.resources.value_rules import (
     PATH,
     PORT_MAX,
-    SECONDS,
-    WAIT_S_MAX,
+    WAIT,
     Check,
     ParameterRole,
     Rule,
@@ -33,6 +32,7 @@ from standfast.resources.value_rules import (
     expect_number,
     expect_pattern,
     make_predicate_check,
+    make_seconds_rule,
 )
 
 NODE_PLACEHOLDER = "{node}"  # stands for the node that runs the service or the copy
@@ -241,7 +241,7 @@ def _declare_number(name: str, shortdesc: str, default: int) -> Parameter:
 
 
 _FLAG = make_predicate_check(lambda text: read_flag(text) is not None, "0 or 1")
-_PERIOD = expect_number(WAIT_S_MAX, "a number of seconds", lowest=1)
+_PERIOD = make_seconds_rule(ParameterRole.TUNING, lowest=1)
 
 ENDPOINT = AgentDeclaration(
     type="endpoint",
@@ -303,8 +303,8 @@ ENDPOINT = AgentDeclaration(
         "ca_file": _declare_rule(PATH),
         "user": _declare_rule(expect_pattern(r"[^\s:]+", "a user name"), only_with="command"),
         **dict.fromkeys(("verify", "recover", "replication"), _declare_rule(_FLAG)),
-        **dict.fromkeys(("interval", "timeout", "recover_after"), _declare_rule(_PERIOD)),
-        "startup_wait": _declare_rule(SECONDS),
+        **dict.fromkeys(("interval", "timeout", "recover_after"), _PERIOD),
+        "startup_wait": WAIT,
         "observers": _declare_rule(expect_number(OBSERVERS_MAX)),
     },
     is_overridable=True,

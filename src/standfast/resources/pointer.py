@@ -9,12 +9,12 @@ from standfast.resources.declaration import AgentDeclaration, declare_actions, d
 from standfast.resources.value_rules import (
     PATH,
     PORT_MAX,
-    WAIT_S_MAX,
     ParameterRole,
     Rule,
     check_command,
     expect_number,
     expect_pattern,
+    make_seconds_rule,
     require_for_start,
 )
 
@@ -108,9 +108,9 @@ POINTER = AgentDeclaration(
         ),
         "environment_file": Rule(ParameterRole.START, PATH),
         "port": Rule(ParameterRole.START, expect_number(PORT_MAX, "a port", lowest=1)),
-        "ttl": Rule(ParameterRole.TUNING, expect_number(WAIT_S_MAX, "a number of seconds")),
-        "interval": Rule(ParameterRole.TUNING, expect_number(WAIT_S_MAX, "a number of seconds", lowest=1)),
-        "deadline": Rule(ParameterRole.TUNING, expect_number(60, "a number of seconds", lowest=1)),
+        "ttl": make_seconds_rule(ParameterRole.TUNING),
+        "interval": make_seconds_rule(ParameterRole.TUNING, lowest=1),
+        "deadline": make_seconds_rule(ParameterRole.TUNING, 60, lowest=1),
     },
     is_overridable=True,
     holds_nothing=True,

@@ -7,6 +7,8 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
+from standfast.quantities import convert_to_seconds
+
 WAIT_S_MAX = 3600
 PORT_MAX = 65535
 
@@ -26,12 +28,14 @@ class Rule(Struct, frozen=True):
     """The valid values of one parameter. An empty value counts as absent, which is valid by default.
 
     Every operation needs a parameter that `is_required`. `start_needs` takes all parameters, and tells whether a start does.
+    `normalize` converts a typed value that `check` rejects, such as "2m", to the spelling that is stored.
     """
 
     role: ParameterRole
     check: Check
     is_required: bool = False
     start_needs: Callable[[Mapping[str, str]], bool] | None = None
+    normalize: Callable[[str], str] = str
 
 
 def make_predicate_check(is_valid: Callable[[str], object], expected: str) -> Check:
@@ -60,9 +64,17 @@ def expect_number(highest: int, what: str = "a number", *, lowest: int = 0) -> C
     )
 
 
-def expect_choice(choices: str, fold: Callable[[str], str] = str) -> Check:
-    """Return a check that the value, normalized by `fold`, is one of the space-separated choices."""
-    return make_predicate_check(lambda text: fold(text) in choices.split(), f"one of: {choices}")
+def make_seconds_rule(role: ParameterRole, highest: int = WAIT_S_MAX, *, lowest: int = 0) -> Rule:
+    """Return the rule for a duration that is stored as a number of seconds."""
+    return Rule(
+        role, expect_number(highest, "a number of seconds", lowest=lowest), normalize=convert_to_seconds
+    )
+
+
+def make_choice_rule(role: ParameterRole, choices: str, fold: Callable[[str], str] = str) -> Rule:
+    """Return the rule that the value, after `fold`, is one of the space-separated choices."""
+    check = make_predicate_check(lambda text: fold(text) in choices.split(), f"one of: {choices}")
+    return Rule(role, check, normalize=str.lower)
 
 
 def check_quoting(name: str, text: str, _values: Mapping[str, str]) -> str:
@@ -101,8 +113,7 @@ def declare_server_rules(*options: str, needs: str = "config_file") -> dict[str,
 
 
 ANY_TEXT = make_predicate_check(bool, "text")
-SECONDS = expect_number(WAIT_S_MAX, "a number of seconds")
-WAIT = Rule(ParameterRole.TUNING, SECONDS)
+WAIT = make_seconds_rule(ParameterRole.TUNING)
 OPTIONAL_WORDS = Rule(ParameterRole.TUNING, check_quoting)
 PATH = make_predicate_check(
     lambda text: text.startswith("/") and "\0" not in text, "an absolute path; begin it with /"

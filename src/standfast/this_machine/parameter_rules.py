@@ -37,11 +37,25 @@ def find_invalid_values(kind: str, values: Mapping[str, str]) -> list[InvalidVal
                 reason = f"{name} is too long; all parameters together must fit in {PACKET_BYTES_MAX} bytes"
                 found.append(InvalidValue(name, rule.role, reason))
             elif reason := rule.check(name, text, values):
+                if (stored := rule.normalize(text)) != text and not rule.check(name, stored, values):
+                    reason += f"; write {stored}"
                 found.append(InvalidValue(name, rule.role, reason))
         elif rule.is_required or (rule.start_needs is not None and rule.start_needs(values)):
             role = rule.role if rule.is_required else ParameterRole.START
             found.append(InvalidValue(name, role, f'{kind} has no {name}; add {name}="..."'))
     return found
+
+
+def normalize_parameters(kind: str, values: Mapping[str, str]) -> dict[str, str]:
+    """Return typed parameters in the spelling that the built-in agents of every release read. Valid ones stay unchanged."""
+    rules = RULES.get(kind, {})
+    return dict(values) | {
+        name: stored
+        for name, text in values.items()
+        if (rule := rules.get(name))
+        and (stored := rule.normalize(text)) != text
+        and rule.check(name, text, values)
+    }
 
 
 def _expect_parsable(parse: Callable[[str], object]) -> Check:

@@ -6,7 +6,7 @@ from standfast.boot.site.node_ranges import expand_node_ranges
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import require_node
 from standfast.command_line.declaration import Argument, Command, Invocation, Option
-from standfast.node.startstop.steps import parse_seconds
+from standfast.quantities import parse_timeout_s
 
 LIMIT_S = 900.0  # timeout of each step
 
@@ -17,7 +17,7 @@ LIMIT_S = 900.0  # timeout of each step
     Option(
         "--limit <seconds>",
         "Timeout for each step on a node (default: 900)",
-        convert=parse_seconds,
+        convert=parse_timeout_s,
         default=LIMIT_S,
     ),
     description="Each node's services are moved off first. Nodes that already run the selected image are skipped.",

@@ -12,6 +12,7 @@ from standfast.cli.admin.arguments import (
     run_edit,
 )
 from standfast.cli.admin.change import read_config
+from standfast.cli.admin.resources import normalize_settings
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.resource_edits import format_resource_id, list_resources
@@ -57,7 +58,7 @@ class ServerRow(Struct, frozen=True):
     "forwarding=gatewaying sync_interface=eth0",
 )
 def _create_balancer(args: Invocation) -> int:
-    settings = parse_settings(args, args.setting)
+    settings = normalize_settings(args, "lvs", parse_settings(args, args.setting))
     return run_edit(args, lambda conf: balancer_edits.create_balancer(conf, args.service, settings))
 
 

@@ -1,5 +1,7 @@
 """standfast config set, config get and link: cluster-wide settings and redundant links."""
 
+from collections.abc import Iterable
+
 from standfast.cli.admin.arguments import (
     EDIT_OPTIONS,
     LIST_OPTIONS,
@@ -12,6 +14,7 @@ from standfast.cli.admin.arguments import (
 )
 from standfast.cli.admin.change import read_config
 from standfast.cli.admin.effective_values import EFFECTIVE, compute_cluster_settings
+from standfast.cli.admin.resources import normalize_settings
 from standfast.command_line.declaration import Argument, Command, Invocation
 from standfast.conf.edit import cluster_settings, link_edits
 from standfast.conf.redact import redact_document
@@ -50,8 +53,17 @@ Command("standfast cluster link")
     description=_SET_HELP,
 )
 def _set_settings(args: Invocation, *_: object) -> int:
-    settings = parse_settings(args, args.setting, has_free_keys=True)
+    settings = parse_cluster_settings(args, args.setting)
     return run_edit(args, lambda conf: cluster_settings.set_cluster_settings(conf, settings))
+
+
+def parse_cluster_settings(args: Invocation, words: Iterable[str]) -> dict[str, str]:
+    """Parse cluster-wide settings, and convert the resource defaults among them like the parameters of a resource."""
+    settings = parse_settings(args, words, has_free_keys=True)
+    for key in (one for one in settings if one.startswith("defaults.")):
+        kind, _, name = key.removeprefix("defaults.").rpartition(".")
+        settings[key] = normalize_settings(args, kind, {name: settings[key]})[name]
+    return settings
 
 
 @Command(

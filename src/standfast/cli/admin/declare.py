@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from standfast.cli.admin.arguments import EDIT_OPTIONS, MISTAKE_CODES, parse_settings
 from standfast.cli.admin.change import change_config
+from standfast.cli.admin.cluster_settings import parse_cluster_settings
 from standfast.cli.admin.fence_devices import resolve_fence_agent
 from standfast.cli.admin.resources import parse_resource
 from standfast.command_line.declaration import Argument, Command, Invocation
@@ -45,7 +46,7 @@ def _declare_config(args: Invocation, *_: object) -> int:
     definition = _read_definition(args)
 
     def edit(original: Document) -> Document:
-        settings = parse_settings(args, format_values(definition.settings), has_free_keys=True)
+        settings = parse_cluster_settings(args, format_values(definition.settings))
         conf = cluster_settings.set_cluster_settings(original, settings)
         if definition.links is not None:
             conf = _replace_links(args, conf, definition.links)

@@ -35,7 +35,9 @@ from standfast.operations.config.resource_order import (
     lift_nested_resources,
     move_resource,
 )
+from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.ocf_agents import NAME_PARAMETER
+from standfast.this_machine.parameter_rules import normalize_parameters
 
 PROGRAM = "standfast resource"
 _RESOURCE = Argument("<resource>", "TYPE:NAME, or only the name or the type if that is unique in the service")
@@ -77,7 +79,7 @@ def parse_resource(args: Invocation, agent: str, words: Sequence[str], service: 
         if not args.force or not re.fullmatch(r"[A-Za-z][A-Za-z0-9_.:-]*", agent):
             raise
         kind = agent.replace(":", ".")
-    settings = parse_settings(args, words)
+    settings = normalize_settings(args, kind, parse_settings(args, words))
     if "ref" in settings or "__id" in settings:
         return ResourceSpec(kind, settings)
     name = (service or args.service).rpartition(":")[2]
@@ -124,7 +126,7 @@ def _set_resource(args: Invocation) -> int:
         resource = _require_resource(conf, args.service, args.resource)
         spec = ResourceSpec(resource.element.name, settings)
         refuse_service_settings(args, spec, f"use: standfast service set {args.service} {{}}=VALUE")
-        return resource_edits.set_resource(conf, resource, settings)
+        return resource_edits.set_resource(conf, resource, normalize_settings(args, spec.kind, settings))
 
     return run_edit(args, edit)
 
@@ -182,6 +184,13 @@ def _remove_resource(args: Invocation) -> int:
         return resource_edits.remove_unused_definition(conf, resource) if args.shared else conf
 
     return run_removal(args, remove)
+
+
+def normalize_settings(args: Invocation, kind: str, settings: dict[str, str]) -> dict[str, str]:
+    """Return a resource's settings as they are stored. Any agent but a built-in one receives them as they were typed."""
+    stored = normalize_parameters(kind, settings)
+    is_converted = stored != settings and query_agent_metadata(kind, args.environ) is BUILTIN_AGENTS[kind]
+    return stored if is_converted else settings
 
 
 def refuse_service_settings(args: Invocation, spec: ResourceSpec, remedy: str) -> None:

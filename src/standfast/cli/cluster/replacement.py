@@ -1,10 +1,10 @@
 """standfast replica restore, upgrade, declare, confirm and revert: replace the data of a PostgreSQL database."""
 
 import re
-from datetime import datetime
 
 from standfast.cli.cluster.operation import OPERATION_OPTIONS, run_operation
 from standfast.cli.service_state import qualify_service_name
+from standfast.cli.times import parse_zoned_time
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.ids import ServiceName
 from standfast.operations.cluster.replica_restore import DeclareData, RestoreDatabase
@@ -29,18 +29,7 @@ def _parse_directory(text: str) -> str:
 
 
 def _parse_time(text: str) -> str:
-    if not re.fullmatch(
-        r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d(:\d\d(\.\d+)?)? ?(Z|UTC|[+-]\d\d(:?\d\d)?)", text, re.ASCII
-    ):
-        raise ValueError('expected a time with its offset from UTC, such as "2026-03-01 14:02:00+01"')
-    # A starting server knows no zone names.
-    text = re.sub(" ?(Z|UTC)$", "+00", f"{text[:10]} {text[11:]}")
-    text = re.sub(" (?=[+-])", "", text)
-    try:
-        datetime.fromisoformat(text)
-    except ValueError:
-        raise ValueError("expected a date and a time that exist") from None
-    return text
+    return parse_zoned_time(text)[0]  # a starting server knows no zone names
 
 
 def _parse_lsn(text: str) -> str:

@@ -25,6 +25,7 @@ from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.operations.daemon_client import make_daemon_client
+from standfast.quantities import parse_whole_seconds
 from standfast.text import replace_unprintable
 from standfast.wire.control.protocol import Status
 from standfast.wire.control.rollout import (
@@ -196,9 +197,9 @@ def _parse_name_list_option(
 
 def _parse_seconds(given: Mapping[str, str], option: str, default: int) -> int:
     text = given.get(option, str(default))
-    if not (text.isascii() and text.isdecimal() and len(text) < 10 and int(text) <= WAIT_S_MAX):
+    if (seconds := parse_whole_seconds(text)) is None or seconds > WAIT_S_MAX:
         raise _make_invalid_request_error(f'{option}: "{text}" is not a number of seconds up to {WAIT_S_MAX}')
-    return int(text)
+    return seconds
 
 
 def _make_invalid_request_error(text: str) -> StandfastError:

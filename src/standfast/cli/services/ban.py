@@ -7,7 +7,7 @@ from standfast.cli.services.operation_runner import DRY_RUN, FORCE, confirm_move
 from standfast.cli.services.service import PROGRAM
 from standfast.cli.services.status import describe_ban
 from standfast.cli.services.wait import WAIT_OPTIONS
-from standfast.cli.times import parse_duration_s
+from standfast.cli.times import parse_lifetime_s
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option, UsageError
 from standfast.command_line.operation_plan import render_moves
 from standfast.ids import ServiceName
@@ -26,7 +26,7 @@ _OPTIONS = (DRY_RUN, YES, JSON, *WAIT_OPTIONS)
         "--for <duration>",
         "Clear the ban after this time, such as 30m or 2h",
         key="duration_s",
-        convert=parse_duration_s,
+        convert=parse_lifetime_s,
     ),
     FORCE,
     *_OPTIONS,

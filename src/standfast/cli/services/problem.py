@@ -6,7 +6,7 @@ from msgspec import json
 
 from standfast.alerting.status_problems import assess_status
 from standfast.cli.services.operation_runner import CHANGE_NOTHING, run_operation
-from standfast.cli.times import format_local_time, parse_duration_s
+from standfast.cli.times import format_local_time, parse_lifetime_s
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.operations.acknowledgements import AcknowledgementPlan, ChangeAcknowledgement
 from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
@@ -56,7 +56,7 @@ def _list_problems(args: Invocation) -> int:
         "--for <duration>",
         "How long, such as 2h or 7d",
         key="duration_s",
-        convert=parse_duration_s,
+        convert=parse_lifetime_s,
         required=True,
     ),
     Option(

@@ -19,6 +19,7 @@ from standfast.messages.instance_names import label_instance_on_node
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
 from standfast.operations.services.selection import SETTLED, require_services, select_services
 from standfast.operations.services.standby import ANSWER_S_MAX, PAUSE_S
+from standfast.quantities import parse_whole_seconds
 from standfast.text import replace_unprintable
 from standfast.wire.control.maintenance import MAINTENANCE_NOTE
 from standfast.wire.control.protocol import GetStatus, ServiceStatus, Status
@@ -60,10 +61,9 @@ class WaitOutcome(Struct, frozen=True, kw_only=True):
 
 
 def _parse_timeout(text: str) -> int:
-    digits = text.removesuffix("s")
-    if not digits.isdecimal() or len(digits) > 7:
-        raise ValueError("expected a whole number of seconds")
-    return int(digits)
+    if (seconds := parse_whole_seconds(text)) is None or seconds >= 10**7:
+        raise ValueError("expected a whole number of seconds, or a duration such as 5m")
+    return seconds
 
 
 TIMEOUT = Option(

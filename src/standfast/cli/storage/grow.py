@@ -19,7 +19,7 @@ from standfast.wire.storage_inspection import GrowStorage, GrowthStep, StorageLa
     Option(
         "--size <size>",
         "The new total size of the logical volume, such as 20G (default: add all free space of its group)",
-        convert=growth_plan.parse_size,
+        convert=growth_plan.parse_new_size,
     ),
     DRY_RUN,
     YES,

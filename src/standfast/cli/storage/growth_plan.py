@@ -3,23 +3,22 @@
 Pure.
 """
 
-import re
 from collections.abc import Mapping
-from fractions import Fraction
 
 from msgspec.structs import replace
 
 from standfast.errors import RefusedError
+from standfast.quantities import parse_size
 from standfast.text import format_bytes
 from standfast.wire.storage_inspection import DiskSize, StorageLayers
 
 
-def parse_size(text: str) -> int:
+def parse_new_size(text: str) -> int:
     """Return the bytes of a size with a binary unit, such as 20G or 1.5TiB. Raises ValueError."""
-    found = re.fullmatch(r"([0-9]{1,6}(?:\.[0-9]{1,3})?)([MGT])(?:iB)?", text, re.IGNORECASE | re.ASCII)
-    if found is None or not Fraction(found[1]):
+    size = parse_size(text)
+    if not size or size >= 1 << 60 or text.strip().isdigit():
         raise ValueError("expected the new total size with the unit M, G or T, such as 20G")
-    return int(Fraction(found[1]) * (1 << {"M": 20, "G": 30, "T": 40}[found[2].upper()]))
+    return size
 
 
 def choose_growing_node(path: str, users: Mapping[str, StorageLayers]) -> str:

@@ -38,6 +38,12 @@ NOW = ms(2026, 12, 23, 9, 30)
         ("2026-12-22T22:00:05", (2026, 12, 22, 22, 0, 5)),
         ("2026-12-22", (2026, 12, 22)),
         ("2h", (2026, 12, 23, 7, 30)),
+        *((one, (2026, 12, 23, 7, 30)) for one in ("2H", "2 hours ago", "120min", "today 7:30")),
+        *((one, (2026, 12, 22, 23)) for one in ("2026-12-22T22:00:00Z", "2026-12-22 17:00 -0500")),
+        ("Yesterday", (2026, 12, 22)),
+        ("yesterday 03:00", (2026, 12, 22, 3)),
+        ("now", (2026, 12, 23, 9, 30)),
+        ("1y", (2025, 12, 23, 9, 30)),
         ("30m", (2026, 12, 23, 9, 0)),
         ("3d", (2026, 12, 20, 9, 30)),
     ],
@@ -51,12 +57,14 @@ def test_time_before_all_clocks_is_their_beginning() -> None:
 
 
 def test_end_of_a_day_is_its_last_moment_or_now() -> None:
-    assert parse_end_time("2026-12-22", NOW) == ms(2026, 12, 23) - 1
+    assert parse_end_time("2026-12-22", NOW) == parse_end_time("yesterday", NOW) == ms(2026, 12, 23) - 1
     assert parse_end_time("2026-12-23", NOW) == NOW
     assert parse_end_time("03:12", NOW) == ms(2026, 12, 23, 3, 12)
 
 
-@pytest.mark.parametrize("text", ["", "yesterday", "03", "3:1", "2026-12-22 22", "2 hours", "-2h", "٣:١٢"])
+@pytest.mark.parametrize(
+    "text", ["", "lately", "03", "3:1", "2026-12-22 22", "2 moons", "2026-02-30T10:00Z", "-2h", "٣:١٢"]
+)
 def test_what_is_no_time_is_told_with_examples(text) -> None:
     with pytest.raises(TimeError, match="is not a valid time; write it as 03:12"):
         parse_past_time(text, NOW)

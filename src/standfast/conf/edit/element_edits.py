@@ -22,6 +22,7 @@ from standfast.conf.edit.splice import (
     move_child,
     remove_child,
 )
+from standfast.conf.edit.stored_spelling import normalize_attribute, normalize_attributes
 from standfast.conf.redact import is_secret, redact_value
 from standfast.conf.resource_manager import SECTIONS
 from standfast.conf.syntax.document import Document, Element
@@ -48,6 +49,7 @@ def add_element(
     document: Document, into: str, path: tuple[str, ...], kind: str, values: Mapping[str, str]
 ) -> Document:
     """Add an element below the sections `path` of the element `into`, creating missing sections."""
+    values = normalize_attributes(kind, values)
     child = Element(name=kind, attributes=tuple((name, value) for name, value in values.items() if value))
     if kind == CLONE:  # the name belongs to the service inside
         service = Element(name="service", attributes=(("name", values.get("name", "")),))
@@ -74,7 +76,7 @@ def set_attributes(
         keeps = not value and is_secret(name, element.name)
         current = element.get(name) or ""
         if value not in {current, redact_value(current)} and not keeps:
-            changes[name] = value or None
+            changes[name] = normalize_attribute(element.name, name, value) or None
     changes |= {name: None for name in forgotten if not values.get(name)}
     splices = list(change_attributes(document, element, changes))
     was = get_display_name(element)

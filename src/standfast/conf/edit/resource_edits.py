@@ -16,7 +16,7 @@ from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.spelling import did_you_mean
 from standfast.conf.syntax.document import Document, Element
 from standfast.conf.syntax.service_elements import RULE_ELEMENTS
-from standfast.conf.syntax.values import parse_duration_s
+from standfast.quantities import parse_whole_seconds
 
 _ACTIONS = (
     "monitor",
@@ -159,7 +159,7 @@ def _parse_action_key(key: str) -> tuple[str, dict[str, str], str]:
 
 def _set_action(document: Document, place: str, key: str, value: str) -> Document:
     action, selection, field = _parse_action_key(key)
-    if value and parse_duration_s(value) is None:
+    if value and parse_whole_seconds(value) is None:
         raise make_edit_error(f'invalid value "{value}" for {key}; use a duration such as 30s or 5m')
     is_ocf = locate_element(document, place).element.name.startswith("ocf.")
     names = {action, "monitor"} if action == "status" and is_ocf else {action}

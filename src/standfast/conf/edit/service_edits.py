@@ -22,6 +22,7 @@ from standfast.conf.edit.splice import (
     edit_document,
     unwrap_element,
 )
+from standfast.conf.edit.stored_spelling import normalize_attribute
 from standfast.conf.service_attributes import SERVICE_ATTRIBUTES
 from standfast.conf.syntax.document import Document, Element
 from standfast.conf.syntax.grammar import SHAPES
@@ -98,7 +99,11 @@ def set_all_services(document: Document, settings: Settings) -> Document:
     if nested := {key: value for key, value in settings.items() if key not in own}:
         for name in list_services(document):
             document = set_service(document, name, nested)
-    changes = {key: value or None for key, value in settings.items() if key in own}
+    changes = {
+        key: normalize_attribute("service", key, value) or None
+        for key, value in settings.items()
+        if key in own
+    }
     definitions = {
         one.place: one.element
         for found in list_services(document).values()

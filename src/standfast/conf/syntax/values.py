@@ -4,10 +4,10 @@ import re
 from functools import lru_cache
 
 from standfast.conf.syntax.document import BLANKS
+from standfast.quantities import parse_whole_seconds
 
 _INTEGER = re.compile(r"[ \t\r\n]*([+-]?[0-9]{1,18})[ \t\r\n]*")
 _TIME = re.compile(r"[0-9]{1,9}[smhdwySMHDWY]?")
-_UNITS_S = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800, "y": 31_536_000}
 _TRUE = frozenset({"yes", "on", "true"})
 _FALSE = frozenset({"no", "off", "false"})
 
@@ -42,11 +42,8 @@ def read_exclusive_rank(text: str) -> int | None:
 
 @lru_cache(maxsize=256)  # thousands of services share a few values
 def parse_duration_s(text: str) -> int | None:
-    """Return the seconds of a time such as "90" or "5m"; None for anything else."""
-    word = text.strip(BLANKS)
-    if not _TIME.fullmatch(word):
-        return None
-    return int(word) if word.isdigit() else int(word[:-1]) * _UNITS_S[word[-1].lower()]
+    """Return the seconds of a stored duration, which has at most one unit, such as "90" or "5m"; otherwise None."""
+    return parse_whole_seconds(text) if _TIME.fullmatch(text.strip(BLANKS)) else None
 
 
 def parse_zone(address: str) -> str:

@@ -15,7 +15,6 @@ from standfast.conf.edit.named_edits import list_located
 from standfast.conf.edit.resource_edits import set_resource
 from standfast.conf.syntax.document import Document, Element
 from standfast.conf.syntax.service_elements import CLONE, GROUPS, RULE_ELEMENTS
-from standfast.conf.syntax.values import parse_duration_s
 from standfast.console.composer.domains import (
     KIND as DOMAIN,
 )
@@ -54,6 +53,7 @@ from standfast.console.composer.resource_forms import (
     build_resource_form,
 )
 from standfast.console.composer.settings import Section, build_settings_form, find_section, set_settings
+from standfast.quantities import parse_whole_seconds
 from standfast.resources.agent import AgentMetadata
 from standfast.resources.builtin import BUILTIN_AGENTS, NON_OVERRIDABLE_AGENTS
 
@@ -204,7 +204,7 @@ def validate_submission(form: Form, typed: FormSubmission) -> Iterator[FieldMess
     new = [name for name in typed.values if name not in known]
     yield from validate_names(new if form.subject.place else [form.subject.kind, *new])
     yield from validate_fields(form.fields, typed)
-    if (interval := typed.get(CHECK_INTERVAL).strip()) and parse_duration_s(interval) is None:
+    if (interval := typed.get(CHECK_INTERVAL).strip()) and parse_whole_seconds(interval) is None:
         yield FieldMessage(
             CHECK_INTERVAL, f'Check interval cannot be "{interval}"; enter a duration such as 30 or 5m'
         )

@@ -11,6 +11,7 @@ from standfast.cluster.replication.replica import Session
 from standfast.conf.model import ClusterNode
 from standfast.node.attributes import pacemaker_view as view
 from standfast.node.control.node_lookup import build_unknown_node_failure, find_node
+from standfast.quantities import parse_duration_ms
 from standfast.resources.ocf_agents import list_ocf_resources
 from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute, RunPacemakerCommand
 from standfast.wire.bans import Ban, build_ban_write
@@ -27,7 +28,7 @@ _PROPERTIES = {"cluster-infrastructure": "corosync", "stonith-enabled": "true", 
 _CONTROL_NAMES = frozenset(
     {*_PROPERTIES, "cluster-name", "standby", "maintenance", "maintenance-mode", "terminate"}
 )
-_UNITS_MS = {"": 1000, "s": 1000, "sec": 1000, "ms": 1, "msec": 1, "m": 60_000, "min": 60_000, "h": 3_600_000}
+_DELAY_MS_MAX = 10**14
 _XPATH = re.compile(
     r"(//?(cib|configuration|crm_config|cluster_property_set|nodes?|status|node_state|nvpair"
     r"""|(transient|instance)_attributes)(\[@\w+=('[^']*'|"[^"]*")\]){0,4}){1,8}"""
@@ -171,10 +172,9 @@ def _run_attrd_updater(call: _Invocation) -> Result:
 
 
 def _parse_delay_ms(text: str) -> int:
-    match = re.fullmatch(r"([0-9]{1,7}) *([a-z]*)", text)
-    if match is None or match[2] not in _UNITS_MS:
+    if (delay_ms := parse_duration_ms(text)) is None or delay_ms > _DELAY_MS_MAX:
         raise CommandError(f"{text!r} is not a valid delay, such as 5s or 500ms", USAGE)
-    return int(match[1]) * _UNITS_MS[match[2]]
+    return delay_ms
 
 
 def _run_crm_node(call: _Invocation) -> Result:

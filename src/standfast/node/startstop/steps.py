@@ -240,14 +240,3 @@ def _lock(path: Path) -> int:
                 code="turn-taken",
             ) from None
         os.close(descriptor)  # the previous holder has removed the file; retry
-
-
-def parse_seconds(text: str) -> float:
-    """Parse a non-negative number of seconds. Raises ValueError."""
-    try:
-        number = float(text)
-    except ValueError:
-        number = -1.0
-    if not 0 <= number < 1e9:
-        raise ValueError("expected a number of seconds")
-    return number

@@ -9,7 +9,8 @@ from standfast.command_line.declaration import Argument, Command, Invocation, Op
 from standfast.command_line.dispatch import run_program
 from standfast.node.files.node_paths import build_node_paths
 from standfast.node.startstop.preparation import CorosyncPreparation
-from standfast.node.startstop.steps import StepRunner, parse_seconds, run_steps
+from standfast.node.startstop.steps import StepRunner, run_steps
+from standfast.quantities import parse_timeout_s
 from standfast.wire.paths import PREFIX_VARIABLE
 
 PROGRAM = "standfast up"
@@ -32,7 +33,7 @@ INTERRUPTED = (
     Option(
         "--wait-quorum <seconds>",
         "Fail if there is no quorum within this time; the daemon keeps waiting (default: no timeout)",
-        convert=parse_seconds,
+        convert=parse_timeout_s,
     ),
     Option("--maintenance", "Start in maintenance mode, and leave services that already run here untouched"),
     Option("--no-wait", "Return once the daemon is running, without waiting for quorum or the fence domain"),

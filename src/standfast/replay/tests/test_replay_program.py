@@ -251,7 +251,7 @@ def test_defect_that_ended_a_daemon_is_shown(tmp_path: Path) -> None:
     assert "internal error after 2026-12-23 00:40:02.610: AssertionError" in err
 
 
-@pytest.mark.parametrize("option", [("--at", "25:00"), ("--since", "yesterday"), ("--until", "")])
+@pytest.mark.parametrize("option", [("--at", "25:00"), ("--since", "lately"), ("--until", "")])
 def test_what_is_no_time_is_named(option: tuple[str, str]) -> None:
     status, out, err = replay(LOST, *option)
 

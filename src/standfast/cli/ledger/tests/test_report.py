@@ -145,7 +145,7 @@ def test_html_is_one_file_in_which_text_stays_text(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (["--since", "yesterday"], '"yesterday" is not a valid time'),
+        (["--since", "lately"], '"lately" is not a valid time'),
         (
             ["--service", "www"],
             'no service "service:www" is recorded in that period; known services: service:db, service:web',
