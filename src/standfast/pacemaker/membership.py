@@ -117,6 +117,16 @@ def _translate_totem(draft: Draft, corosync: Section, view: SettingView, cman: _
         interface = _view(draft, [section])
         number = interface.parse(read_integer, 0, "linknumber", "ringnumber")
         if number not in numbers:
+            for setting in (
+                filter(None, map(interface.take, ("linknumber", "ringnumber", "bindnetaddr")))
+                if section.get("bindnetaddr")
+                else ()
+            ):
+                log.add_difference(
+                    setting.source,
+                    f"link {number} is lost, because no node has a ring{number}_addr; "
+                    "add it with: standfast cluster link add NODE=ADDRESS...",
+                )
             continue
         if values := _copy(interface, *_LINK):
             links.append(draft.build_element("interface", {"linknumber": numbers.index(number), **values}))

@@ -322,3 +322,10 @@ def test_lock_manager_uses_sctp_on_several_links():
     translation = import_text(cib, f"totem {{\ncluster_name: shop\n}}\nnodelist {{\n{nodes}}}\n")
     assert find_elements(translation, "dlm") == ['<dlm enabled="1" protocol="sctp"/>']
     assert any("uses SCTP" in finding.text for finding in translation.findings)
+
+
+def test_ring_without_node_addresses_is_reported_as_lost():
+    rings = "".join(f"interface {{\nringnumber: {n}\nbindnetaddr: 10.{n}.0.0\n}}\n" for n in (0, 1))
+    translation = import_text(build_cib(primitive("a")), f"totem {{\nrrp_mode: passive\n{rings}}}\n")
+    texts = [one.text for one in translation.findings if one.source.id.endswith("ringnumber")]
+    assert sorted(text.partition(",")[0] for text in texts) == ["kept", "link 1 is lost"]
