@@ -97,4 +97,8 @@ def describe_settings_error(errors: str, lines: Sequence[Line]) -> str:
     else:  # an invalid value has no line, and only the last value of a setting counts
         names = {name.lower() for name in re.findall(r'parameter "([^"]+)"', cause)}
         found = [line for line in lines if re.split(r"[\s=']", line.text.strip().lower())[0] in names]
+    if hint := re.match(
+        r".*\n.*?HINT:  ((?:Valid units|Available values).*?)\.?$", errors.strip(), re.MULTILINE
+    ):
+        cause += f" ({hint[1][0].lower()}{hint[1][1:]})"
     return f"{found[-1].path}, line {found[-1].number}: {cause}" if found else cause

@@ -111,6 +111,10 @@ def test_unreadable_include_is_an_error(tmp_path, text, cause):
             'line 2: syntax error, near token "MB"',
         ),
         ('LOG:  invalid value for parameter "work_mem": "x"', "line 3: invalid value"),
+        (
+            'LOG:  bad parameter "work_mem"\nHINT:  Valid units are "MB".\nFATAL:  no',
+            'line 3: bad parameter "work_mem" (valid units are "MB")',
+        ),
     ],
 )
 def test_error_names_the_original_file_and_line(tmp_path, logged, expected):
