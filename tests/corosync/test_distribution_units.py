@@ -6,10 +6,13 @@ from collections.abc import Iterator
 from subprocess import CompletedProcess
 
 import pytest
+from msgspec import json
 from tests.corosync.booted import BootedMachine, two_machines
 from tests.support.waiting import eventually
 
 from standfast.wire.agent_calls import DEADLINE_VARIABLE
+from standfast.wire.control.service_logs import LogRequest
+from standfast.wire.readiness import ResourceToCheck
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
@@ -245,3 +248,18 @@ def test_target_fails_with_a_part_and_names_a_service_that_would_outlive_it(
     assert (checked.returncode, "part.service, a part of suite.target, is " in checked.stdout) == (7, True)
     assert agent(node, "systemd", "stop", unit="suite.target").returncode == 0
     node.must("systemctl", "stop", "stray")
+
+
+@pytest.mark.long
+def test_log_of_a_target_has_the_output_of_its_parts(node: BootedMachine) -> None:
+    daemon = "[Service]\nExecStart=/bin/sh -c 'echo greetings; exec sleep 9999'\n"
+    node.write("/run/systemd/system/chat.target", "[Unit]\nWants=talk.service systemd-journald.service\n")
+    node.write("/run/systemd/system/talk.service", f"[Unit]\nPartOf=chat.target\n{daemon}")
+    resource = ResourceToCheck(type="systemd", name="chat", parameters=(("unit", "chat.target"),))
+    node.write("/run/request", json.encode(LogRequest("service:chat", (resource,), 50)).decode())
+    node.must("systemctl", "start", "chat.target")
+    reader = ("sh", "-c", f"{sys.executable} -m standfast.agents.log_reader </run/request")
+
+    eventually(lambda: "greetings" in node.must(*reader), what="the part's output")
+    assert "journald" not in node.must(*reader)
+    node.must("systemctl", "stop", "chat.target")

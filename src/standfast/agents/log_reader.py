@@ -16,10 +16,12 @@ from msgspec import json
 from msgspec.structs import replace
 
 from standfast.agents import contract, program_output
+from standfast.agents.servers.systemd import list_logging_units
 from standfast.conf.redact import find_embedded_secrets, is_secret
 from standfast.conf.redact_output import Redactor, make_redactor
 from standfast.decoding import from_json
 from standfast.linux.programs import query_program
+from standfast.linux.systemd import query_systemd
 from standfast.text import replace_unprintable
 from standfast.this_machine.stored_secrets import read_stored_secrets
 from standfast.wire.agent_calls import normalize_unit_name
@@ -60,7 +62,7 @@ def read_service_logs(request: LogRequest, environ: Mapping[str, str]) -> NodeLo
 def _read_resource_logs(resource: ResourceToCheck, env: Mapping[str, str]) -> Iterator[ResourceLog]:
     name = f"{resource.type}:{resource.name}"
     if resource.type == "systemd":
-        yield _read_journal(name, normalize_unit_name(resource.get("unit")))
+        yield _read_journal(name, normalize_unit_name(resource.get("unit")), env)
     outputs = program_output.list_output_files(env)
     yield from (_read_log_file(name, path) for path in outputs)
     user, places = program_output.read_log_locations(env)
@@ -94,14 +96,19 @@ def _read_log_file(resource: str, path: Path, user: str = "") -> ResourceLog:
     )  # a partial line could begin within a secret
 
 
-def _read_journal(resource: str, unit: str) -> ResourceLog:
+def _read_journal(resource: str, unit: str, env: Mapping[str, str]) -> ResourceLog:
+    units = [unit]
+    with suppress(contract.OperationError, OSError):
+        # The journal must stay readable while systemd hangs.
+        if query_systemd("show", "--property=Version", timeout_s=JOURNAL_S_MAX / 2):
+            units = list_logging_units(env, unit)
     words = (
         "journalctl",
         "--quiet",
         "--no-pager",
         "--output=short-iso",
         f"--lines={LINES_MAX}",
-        f"--unit={unit}",
+        *(f"--unit={one}" for one in units),
     )
     text = query_program(words, timeout_s=JOURNAL_S_MAX)
     error = "journalctl failed" if text is None else ""

@@ -277,6 +277,12 @@ def _read_parts(
     return parts
 
 
+def list_logging_units(env: Mapping[str, str], unit: str) -> list[str]:
+    """Return a unit, its parts, and the services that only it starts. Raises OperationError."""
+    found = _read_unit_properties(env, unit)
+    return [unit, *_read_parts(env, unit, found, _list_parts) | _read_exclusive_services(env, unit, found)]
+
+
 def _read_exclusive_services(env: Mapping[str, str], unit: str, found: Mapping[str, str]) -> _Units:
     """Return the services that only this target starts, but that are not declared as its parts."""
     if not unit.endswith(".target"):
