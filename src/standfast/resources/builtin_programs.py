@@ -88,8 +88,11 @@ PROCESS = AgentDeclaration(
         SHUTDOWN_WAIT,
         KILL,
         Parameter("stop_signal", "Signal that stops the process", reconfig=True, default="TERM"),
+        Parameter(
+            "reload_signal", "Signal that makes the process reread its files, such as HUP", reconfig=True
+        ),
     ),
-    actions=declare_actions(0, 0, (0, 10, 10)),
+    actions=(*declare_actions(0, 0, (0, 10, 10)), RELOAD_ACTION),
     maxinstances=1,
     rules={
         "command": require_for_start(check_command),

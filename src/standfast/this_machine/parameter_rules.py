@@ -87,9 +87,12 @@ _MACHINE_RULES = {
         "timezone": Rule(ParameterRole.START, _check_cron_time),
     },
     "process": {
-        "stop_signal": Rule(
-            ParameterRole.TUNING,
-            make_predicate_check(parse_signal, "a signal name, such as INT; see: kill -l"),
+        **dict.fromkeys(
+            ("stop_signal", "reload_signal"),
+            Rule(
+                ParameterRole.TUNING,
+                make_predicate_check(parse_signal, "a signal name, such as INT; see: kill -l"),
+            ),
         ),
         "environment": Rule(ParameterRole.START, _expect_parsable(parse_variables)),
         "limits": Rule(ParameterRole.START, _expect_parsable(parse_limits)),

@@ -149,3 +149,21 @@ def test_validate_all_runs_only_on_request_and_its_finding_outlasts_other_checks
         assert len(list_problems(node)) == 2
         run(node, "service check")
         assert not list_problems(node)
+
+
+@pytest.mark.long
+def test_process_is_reloaded_once_it_has_a_signal():
+    with rig() as cluster:
+        script, log = cluster.folder / "job", cluster.folder / "log"
+        script.write_text(f"trap 'echo reload >>{log}' HUP; echo start >>{log}; while sleep 0.1; do :; done")
+        resource = f'<process name="job" command="/bin/sh {script}"/>'
+        cluster.start(cluster.conf(f'<service name="web">{resource}</service>', join_s=120))
+        node = cluster.nodes[1]
+        run(node, "wait web --timeout 2min")
+        assert "has no reload_signal" in run(node, "service reload web --dry-run", 1)
+        run(node, "resource set web job reload_signal=HUP --wait")
+        assert "is reloaded" in run(node, "service reload web")
+        assert log.read_text() == "start\nreload\n"
+        run(node, "resource set web job reload_signal=KILL --wait")
+        run(node, "service reload web", 1)
+        run(node, "service disable web --wait")

@@ -4,12 +4,16 @@ Made for programs that stay in the foreground and bring no script of their own.
 """
 
 import math
+import os
 import shlex
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import TextIO
 
 from standfast.agents.contract import (
+    Exit,
+    OperationError,
     build_agent_entry_point,
     parameter,
     read_integer_parameter,
@@ -19,7 +23,11 @@ from standfast.agents.contract import (
 from standfast.agents.servers import server_process
 from standfast.agents.servers.data_users import record_data_files, stop_data_users
 from standfast.agents.servers.unit_environment import list_login_variables, read_environment_file
+from standfast.linux.waiting import wait_until
+from standfast.resources.declaration import RELOAD_SERVER
 from standfast.this_machine.process_settings import parse_limits, parse_signal, parse_variables
+
+RELOAD_S = 2.0  # how long a reloaded process must stay up
 
 _EXAMPLE = "/usr/bin/myserver --port 80"
 
@@ -76,11 +84,24 @@ def _status(env: Mapping[str, str], _out: TextIO) -> None:
     _record_open_files(env)
 
 
+def _reload(env: Mapping[str, str], out: TextIO) -> None:
+    if not (name := parameter(env, "reload_signal")):
+        raise OperationError(Exit.UNIMPLEMENTED, "it has no valid reload_signal")
+    _status(env, out)
+    if (pid := server_process.find_main_pid(env)) is not None:
+        with suppress(ProcessLookupError):
+            os.kill(pid, parse_signal(name))
+    if wait_until(lambda: server_process.find_main_pid(env) is None, RELOAD_S, RELOAD_S / 10):
+        raise OperationError(
+            Exit.GENERIC, "the process exited during the reload; see: standfast service logs"
+        )
+
+
 def _validate(env: Mapping[str, str], _out: TextIO) -> None:
     _build_command(env)
 
 
-main = build_agent_entry_point("process", _start, _stop, _status, _validate)
+main = build_agent_entry_point("process", _start, _stop, _status, _validate, **{RELOAD_SERVER: _reload})
 
 
 if __name__ == "__main__":

@@ -43,6 +43,8 @@ async def reload_servers(
             name, agent_call = f"{node.type}:{node.name}", make_step(node, _ACTION).call
             if node.type not in reloadable:
                 results += [ResourceReload(name, ReloadOutcome.UNSUPPORTED)] if _may_be_server(node) else []
+            elif node.type == "process" and not dict(node.parameters).get("reload_signal"):
+                results.append(ResourceReload(name, ReloadOutcome.UNSUPPORTED, "it has no reload_signal"))
             elif call.plan:
                 results.append(ResourceReload(name, ReloadOutcome.PLANNED))
             else:
