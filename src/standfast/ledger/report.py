@@ -533,6 +533,12 @@ def _list_quorum_losses(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Quo
     return tuple(sorted(found, key=lambda blackout: blackout.from_ms))
 
 
+def list_config_changes(lines: Sequence[LedgerLine]) -> list[NewConfig]:
+    """Return the activations among these events, each with the request that caused it."""
+    asked = {line.request: line for line in lines if line.event == "operator.asked"}
+    return [_build_config_change(line, asked) for line in lines if line.event == "config.activated"]
+
+
 def _build_config_change(line: LedgerLine, asked: Mapping[str, LedgerLine]) -> NewConfig:
     request = line.cause.subject if line.cause is not None and line.cause.kind == CauseKind.REQUEST else ""
     by = asked.get(request)

@@ -1,7 +1,7 @@
 """standfast config: prints an example, and lists, shows and compares stored versions of cluster.conf."""
 
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from difflib import unified_diff
 from functools import partial
 from pathlib import Path
@@ -17,7 +17,7 @@ from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.example import EXAMPLE
 from standfast.conf.nodes import read_config_version
 from standfast.conf.redact import redact_document
-from standfast.conf.syntax.document import Document
+from standfast.conf.syntax.document import BLANKS, Document
 from standfast.conf.syntax.parse import parse_or_report
 from standfast.conf.syntax.write import render_canonical_xml
 from standfast.errors import StandfastError
@@ -27,6 +27,7 @@ from standfast.text import replace_unprintable
 from standfast.this_machine.conf_file import DamagedVersionError
 from standfast.wire.control.config import LOCAL_FILE
 from standfast.wire.control.protocol import GetStatus
+from standfast.wire.ledger import DAY_MS
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 PROGRAM = "standfast config"
@@ -93,7 +94,10 @@ def _print_example(args: Invocation, *_: object) -> int:
 def _print_stored_config(args: Invocation, archive: ConfigArchive, _: DaemonRequestSender) -> int:
     version = max(_list_stored_versions(archive)) if args.version is None else parse_version(args.version)
     document = read_stored_version(archive, version)
-    args.out.write(document.text if args.show_secrets else _render_redacted(document))
+    text = document.text if args.show_secrets else _render_redacted(document)
+    if args.out.isatty():  # a terminal would obey control characters
+        text = "".join(one if one.isprintable() or one in BLANKS else f"&#x{ord(one):X};" for one in text)
+    args.out.write(text)
     return 0
 
 
@@ -119,6 +123,8 @@ def _print_history(args: Invocation, archive: ConfigArchive, _: DaemonRequestSen
     if args.json:
         args.out.write(json.encode(lines).decode() + "\n")
         return 0
+    authors = _read_authors(args, lines) if args.is_for_terminal else {}
+    width = max((len(one) + 2 for one in authors.values() if one), default=0)
     earlier = 0  # the last readable version, which is the base of the diff
     for line in lines:
         since = strftime("%Y-%m-%d %H:%M:%S", localtime(line.since_s))
@@ -128,8 +134,10 @@ def _print_history(args: Invocation, archive: ConfigArchive, _: DaemonRequestSen
                 f"and {len(line.changes) - LINES_SHOWN} more; see: {PROGRAM} diff {earlier} {line.version}"
             )
         first, *more = shown or ["" if line is lines[0] else "only the version number"]
-        args.out.write(f"{line.version:>8}  {since}  {first}".rstrip() + "\n")
-        args.out.writelines(f"{'':31}{text}\n" for text in more)
+        args.out.write(
+            f"{line.version:>8}  {since}  {authors.get(line.version, ''):{width}}{first}".rstrip() + "\n"
+        )
+        args.out.writelines(f"{'':{31 + width}}{text}\n" for text in more)
         earlier = line.version if line.version in readable else earlier
     if len(lines) > 1:
         args.print_note(
@@ -137,6 +145,18 @@ def _print_history(args: Invocation, archive: ConfigArchive, _: DaemonRequestSen
             PROGRAM,
         )
     return 0
+
+
+def _read_authors(args: Invocation, versions: Sequence[StoredVersionInfo]) -> dict[int, str]:
+    """Return who requested each version, as far as the event log of the days on which they were stored tells."""
+    from standfast.ledger.report import list_config_changes
+    from standfast.operations.ledger_files import read_ledger
+
+    prefix, authors = args.environ.get(PREFIX_VARIABLE, ""), dict[int, str]()
+    for day in sorted({one.since_s * 1000 // DAY_MS for one in versions}):
+        lines, _ = read_ledger(prefix, day * DAY_MS, (day + 1) * DAY_MS - 1)
+        authors |= {one.version: replace_unprintable(one.caller) for one in list_config_changes(lines)}
+    return authors
 
 
 @Command(

@@ -6,6 +6,7 @@ import shutil
 from pathlib import Path
 
 import pytest
+from msgspec import json
 from msgspec.structs import replace
 
 from standfast.cli.config import config as command
@@ -13,9 +14,11 @@ from standfast.cli.tests.daemon_double import STATUS
 from standfast.command_line.dispatch import dispatch_command
 from standfast.conf.load import load
 from standfast.errors import UnreachableError
+from standfast.wire import ledger
 from standfast.wire.control.config import GetPlan, UpdateConfig, Updated
 from standfast.wire.control.config_plan import Plan
 from standfast.wire.control.protocol import Answer, Call, Failure, GetStatus
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 DAY_S = 86_400
 
@@ -195,3 +198,37 @@ def test_daemon_that_cannot_say_what_is_in_force_is_told(files: command.ConfigPa
     daemon.status = Failure(code="daemon-busy", text="too many clients are connected")
     assert "too many clients are connected" in run(files, "diff", "1", daemon=daemon)[2]
     assert run(files, "--help")[1].startswith("usage: standfast config <command>")
+
+
+class Terminal(io.StringIO):
+    def isatty(self) -> bool:
+        return True
+
+
+def run_on_terminal(files: command.ConfigPaths, *argv: str) -> str:
+    out, environ = Terminal(), {PREFIX_VARIABLE: str(files.versions.parent)}
+    assert not dispatch_command(
+        "standfast config", argv, out, out, environ=environ, files=files, ask=Daemon()
+    )
+    return out.getvalue()
+
+
+def test_control_characters_are_escaped_only_for_a_terminal(files: command.ConfigPaths) -> None:
+    (files.versions / "4.conf").write_text(conf(4, '<fencedevice name="é\x9b2J\u202e"/>'))
+
+    assert 'name="é&#x9B;2J&#x202E;"' in run_on_terminal(files, "show")
+    assert "é\x9b2J\u202e" in run(files, "show")[1]
+
+
+def test_history_names_the_author_on_a_terminal(files: command.ConfigPaths, tmp_path: Path) -> None:
+    asked = ledger.LedgerLine(
+        id="a", at_ms=2 * DAY_S * 1000, event="operator.asked", subject="c", request="r", operator="bob"
+    )
+    cause = ledger.Cause(kind=ledger.CauseKind.REQUEST, subject="r")
+    activated = replace(asked, id="b", event="config.activated", operator="", version=2, cause=cause)
+    (directory := Path(paths_under(str(tmp_path)).ledger)).mkdir(parents=True)
+    (directory / ledger.make_log_file_name(2, 0)).write_bytes(json.Encoder().encode_lines((asked, activated)))
+
+    assert [line.split()[0] for line in run_on_terminal(files, "history").splitlines() if "bob" in line] == [
+        "2"
+    ]
