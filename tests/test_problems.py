@@ -367,3 +367,8 @@ def test_failed_stop_needs_no_cleanup_while_its_node_awaits_fencing():
     assert (failed.remedy, failed.cure, failed.advice) == (None, (), "wait until node3 is fenced")
     scene.run("fenced 3 ok by=1")
     assert list_conditions(get_status(scene))["db"] == "running"
+
+
+def test_complete_summary_shows_the_votes():
+    summary = render_summary(get_status(play(rm=DB)), SummaryStyle(shows_all=True))
+    assert summary.endswith("Votes: 3 present, 2 needed for quorum, 3 expected\n")

@@ -154,6 +154,7 @@ class AlertDispatcher:
             later, self._in_flight = self._in_flight, None
             self._record_delivery_result("mail", sent.fault)
             if sent.is_taken:
+                logger.info("alerts.delivered", extra={"receiver": "mail", "text": subject})
                 self._incident = add_notifications(mark_emailed(incident, now_ms()), later, now_ms())
                 self._save_state()
             else:
@@ -171,6 +172,8 @@ class AlertDispatcher:
             batch = self._list_firing() if is_refresh else waiting[:1]
             fault = await call_webhook(hook, batch, self._known.node)
             self._record_delivery_result(name, fault)
+            if not (fault or is_refresh):
+                logger.info("alerts.delivered", extra={"receiver": name, "text": format_text(batch[0])})
             if fault:
                 await asyncio.sleep(WEBHOOK_RETRY_S)
             elif is_refresh:

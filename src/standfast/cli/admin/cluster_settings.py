@@ -1,6 +1,6 @@
 """standfast config set, config get and link: cluster-wide settings and redundant links."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from standfast.cli.admin.arguments import (
     EDIT_OPTIONS,
@@ -18,6 +18,8 @@ from standfast.cli.admin.resources import normalize_settings
 from standfast.command_line.declaration import Argument, Command, Invocation
 from standfast.conf.edit import cluster_settings, link_edits
 from standfast.conf.redact import redact_document
+from standfast.operations.daemon_client import ANSWER_S_MAX, make_daemon_client
+from standfast.wire.control.monitoring import GetMonitoring, Link, Monitoring
 
 _SET_HELP = f"""\
 A key is SECTION.NAME, with one of these sections of cluster.conf(5): {", ".join(cluster_settings.SECTIONS)}. \
@@ -111,10 +113,21 @@ def _remove_link(args: Invocation) -> int:
 @Command("standfast cluster link list", *LIST_OPTIONS)
 def _list_links(args: Invocation) -> int:
     conf, data, rows = read_config(args), [], []
+    is_live = args.is_for_terminal and args.conf_file is None
+    answer = make_daemon_client(args.environ)(GetMonitoring(), timeout_s=ANSWER_S_MAX) if is_live else None
+    links = answer.links if isinstance(answer, Monitoring) else ()
     for number, addresses in enumerate(link_edits.list_links(conf)):
         found = link_edits.find_link_settings(conf, number)
         attributes = found.element.attributes if found else ()
         settings = {key: value for key, value in attributes if key in link_edits.LINK_SETTINGS}
         data.append({"number": number, "addresses": addresses, "settings": settings})
-        rows.append((str(number), format_settings(addresses), format_settings(settings)))
+        state = [describe_link_state(links, number)] if links else []
+        rows.append((str(number), *state, format_settings(addresses), format_settings(settings)))
     return print_listing(args, data, rows)
+
+
+def describe_link_state(links: Sequence[Link], number: int) -> str:
+    """Return whether a link connects this node to the others."""
+    own = [one for one in links if one.number == number]
+    down = ", ".join(one.node for one in own if not one.connected)
+    return f"down to {down}" if down else "connected" if own else "unknown"

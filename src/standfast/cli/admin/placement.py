@@ -37,6 +37,7 @@ _EXAMPLES = """\
 A list of nodes replaces the previous one. required=0 turns a constraint on another service into a preference.
 
   standfast constraint add web prefer node1 node2
+  standfast constraint add web prefer node1 nofailback=1
   standfast constraint add web require attribute=site equals=a
   standfast constraint add web colocate db role=primary
   standfast constraint add web after db

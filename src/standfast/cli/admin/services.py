@@ -24,6 +24,7 @@ from standfast.cli.config.installed_agents import query_agent_metadata
 from standfast.cli.service_state import qualify_service_name
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.edit import service_edits
+from standfast.conf.edit.constraint_edits import KINDS
 from standfast.conf.edit.element_paths import LocatedElement, iter_located_children, locate_element
 from standfast.conf.edit.named_edits import Settings
 from standfast.conf.edit.refusals import make_edit_error
@@ -41,6 +42,8 @@ from standfast.conf.syntax.service_elements import CLONE
 from standfast.ids import InstanceKind, ServiceName, get_instance_kind
 from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
 from standfast.operations.services.selection import find_unfreeze_command, select_services
+from standfast.resources.builtin import BUILTIN_AGENTS
+from standfast.text import replace_unprintable
 from standfast.wire.control.protocol import GetStatus, ServiceStatus
 from standfast.wire.health import ServiceCondition
 
@@ -89,6 +92,7 @@ def _create_service(args: Invocation) -> int:
         for spec in resources:
             refuse_service_settings(args, spec, "put {}=VALUE before the first --resource")
         _refuse_resource_parameters(args, settings, resources)
+        _refuse_misplaced_settings(args, settings, "--resource")
         return service_edits.create_service(conf, args.service, settings, resources)
 
     return run_edit(args, edit)
@@ -116,6 +120,7 @@ def _set_service(args: Invocation) -> int:
     )
 
     def edit(conf: Document) -> Document:
+        _refuse_misplaced_settings(args, settings, "standfast resource add SERVICE")
         if args.all:
             return service_edits.set_all_services(conf, settings)
         return service_edits.set_service(conf, args.service, settings)
@@ -223,6 +228,23 @@ def _show_service(args: Invocation) -> int:
         lines += ("", "Timeouts and intervals in force:") if times else ()
         lines += (f"  {name} {format_settings(values)}" for name, values in times.items())
     return print_listing(args, data, ((line,) for line in lines))
+
+
+def _refuse_misplaced_settings(args: Invocation, settings: Settings, adding: str) -> None:
+    """Raise ConfError for a constraint or a resource that is written as a setting. `adding` adds a resource."""
+    for key, value in () if args.force else settings.items():
+        if key in KINDS:
+            remedy = f"standfast constraint add SERVICE {key} {replace_unprintable(value)}"
+        elif key in {"avoid", "ban"}:
+            remedy = "standfast constraint add SERVICE separate OTHER, or: standfast service ban SERVICE NODE"
+        elif key in {"address", "ip", "vip"}:
+            remedy = f"{adding} ip address={replace_unprintable(value)}"
+        elif key in BUILTIN_AGENTS:
+            remedy = f"{adding} {key} KEY=VALUE"
+        else:
+            continue
+        if value:
+            raise make_edit_error(f"{key} is not a setting of a service; use: {remedy}")
 
 
 def _refuse_resource_parameters(

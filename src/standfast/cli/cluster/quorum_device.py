@@ -15,7 +15,7 @@ from standfast.operations.config.change import Edit
 
 _SETTINGS = ("port", "algorithm", "tls", "tie_breaker")
 
-Command("standfast cluster quorum")
+Command("standfast cluster quorum", description="To see the votes, run: standfast status --all")
 Command(
     "standfast cluster quorum device",
     *CHANGE_OPTIONS,

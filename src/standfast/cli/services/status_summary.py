@@ -91,8 +91,18 @@ def render_summary(status: Status, style: SummaryStyle) -> str:
         _render_services(services, status, style),
         _render_table(("STORAGE", "STATE"), list_storage_states(status.storage, status.locks), style),
         _render_table(("RESOURCE", "STATE"), list_resource_parts(status) if style.shows_all else (), style),
+        _wrap(_describe_votes(status) if style.shows_all else "", style.columns),
     ]
     return "\n\n".join("\n".join(lines) for lines in sections if lines) + "\n"
+
+
+def _describe_votes(status: Status) -> str:
+    if (votes := status.election) is None:
+        return ""
+    device = f" (quorum device: {votes.device_votes} of {votes.device_votes_expected})"
+    expected = "two-node mode" if votes.two_node else f"{votes.expected_votes} expected"
+    present = f"{votes.total_votes} present{device if votes.device_votes_expected else ''}"
+    return f"Votes: {present}, {votes.quorum} needed for quorum, {expected}"
 
 
 def _render_selected_services(status: Status, style: SummaryStyle) -> str:

@@ -1,5 +1,6 @@
 """Checks cluster.conf against the grammar for unknown elements, unknown attributes and mistyped values."""
 
+import re
 from collections.abc import Collection, Iterable, Iterator
 
 from msgspec import structs
@@ -88,7 +89,8 @@ def report_setting(level: Level, element: Element, name: str, code: str, predica
 
 def report_unknown_attribute(element: Element, name: str, known: Collection[str], agent: str = "") -> Finding:
     """Return the finding for an unknown attribute, with the one that may be meant, or else the `agent` to look up."""
-    meant = did_you_mean(name, known)
+    action = re.fullmatch("(monitor|start|stop)[_-](interval|timeout)", name) if agent else None
+    meant = f"; in a command, write {action[1]}.{action[2]}" if action else did_you_mean(name, known)
     hint = meant or (agent and f"; see: standfast agent describe {agent}")
     return warning(
         element.locate_attribute(name),

@@ -35,7 +35,10 @@ def _test_devices(args: Invocation, *_: object) -> int:
         with Path(args.file).open("rb") as stream:
             loaded = load(args.file, stream.read(BYTES_MAX + 1))
     except OSError as error:
-        args.print_error(f"{args.file}: {error.strerror}; specify a readable file")
+        args.print_error(
+            f"{args.file}: {error.strerror}; specify a readable file, "
+            "or test the running cluster with: standfast fence check [NODE]"
+        )
         return UNUSABLE
     if loaded.cluster is None:
         for line, finding in zip(loaded.lines, loaded.findings, strict=True):

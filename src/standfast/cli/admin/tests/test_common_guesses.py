@@ -4,7 +4,9 @@ import json
 
 import pytest
 
+from standfast.cli.admin.cluster_settings import describe_link_state
 from standfast.cli.admin.tests.test_editing_commands import CONF, B, run
+from standfast.wire.control.monitoring import Link
 
 
 @pytest.fixture
@@ -33,6 +35,12 @@ def file(tmp_path):
         ("cluster stop --dry-run --without a b", "cannot be combined"),
         ("down a", 'did you mean "standfast node stop a"'),
         ("config undo", "standfast config rollback"),
+        ("service unban a b", "standfast service clear"),
+        ("simulate", "standfast forecast"),
+        ("links", "standfast cluster link list"),
+        ("quorum status", "standfast status --all"),
+        ("alert history", "journalctl"),
+        ("fence test vapp2", "standfast fence check"),
     ],
 )
 def test_mistake_names_its_remedy(line, hint):
@@ -75,3 +83,32 @@ def test_primary_can_prefer_nodes(file, words):
     run(file, prefer)
     assert B in run(file, "constraint list web")
     assert "standfast service ban primary:web" in run(file, require, fails=True)
+
+
+@pytest.mark.parametrize(
+    ("line", "hint"),
+    [
+        ("service create a ip=192.0.2.7", "--resource ip address=192.0.2.7"),
+        ("service set web systemd=a", "resource add SERVICE systemd"),
+        ("service set web prefer=a", "constraint add SERVICE prefer a"),
+        ("service set web after=db", "constraint add SERVICE after db"),
+        ("service set web avoid=db", "constraint add SERVICE separate"),
+        ("resource set web nginx monitor_interval=5", "monitor.interval"),
+        ("resource set web/nginx monitor.interval=5", "<resource>"),
+    ],
+)
+def test_misplaced_setting_names_its_command(file, line, hint):
+    assert hint in run(file, line, fails=True)
+
+
+def test_link_state_names_the_unreachable_nodes():
+    links = [
+        Link(node=node, number=number, connected=(node, number) != ("c", 1), latency_us=1, downs=0)
+        for node in "bc"
+        for number in (0, 1)
+    ]
+    assert [describe_link_state(links, number) for number in range(3)] == [
+        "connected",
+        "down to c",
+        "unknown",
+    ]
