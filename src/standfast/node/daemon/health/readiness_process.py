@@ -5,10 +5,12 @@ import logging
 import os
 import signal
 import sys
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 
 from msgspec import json
+from msgspec.structs import replace
 
 from standfast.decoding import UnreadableError, from_json
 from standfast.linux.kernel_calls import create_memfd
@@ -36,11 +38,10 @@ class CheckerRunner:
 
     async def run(self, request: CheckRequest) -> dict[str, ServiceResult]:
         """Return the results by service. Those that the checker did not deliver in time are missing."""
-        self._children = [child for child in self._children if not child.ended.done()]
-        if not request.services or len(self._children) >= CHILDREN_MAX:
+        if not request.services or (left_s := await self._wait_for_capacity(request.batch_timeout_s)) <= 0:
             return {}
         try:
-            output = await self._run_child(request)
+            output = await self._run_child(replace(request, batch_timeout_s=left_s))
         except OSError as failure:
             logger.warning("readiness.not-checked", extra={"reason": str(failure)})
             return {}
@@ -57,6 +58,17 @@ class CheckerRunner:
             child.signal(signal.SIGKILL)
         if self._children:
             await asyncio.wait([child.ended for child in self._children], timeout=EXIT_MARGIN_S)
+
+    async def _wait_for_capacity(self, timeout_s: float) -> float:
+        """Wait until another checker may start, and return what is left of the timeout."""
+        deadline_s = time.monotonic() + timeout_s
+        while (left_s := deadline_s - time.monotonic()) > 0:
+            self._children = [child for child in self._children if not child.ended.done()]
+            if len(self._children) < CHILDREN_MAX:
+                break
+            ends = [child.ended for child in self._children]
+            await asyncio.wait(ends, timeout=left_s, return_when=asyncio.FIRST_COMPLETED)
+        return left_s
 
     async def _run_child(self, request: CheckRequest) -> bytes:
         with (

@@ -7,7 +7,7 @@ from msgspec import json
 
 from standfast.cluster.tests.constrained_cluster import EMPTY_NODES, ConstrainedCluster, load_config
 from standfast.cluster.tests.test_readiness import WEB, report
-from standfast.node.daemon.health.readiness_process import CheckerRunner
+from standfast.node.daemon.health.readiness_process import CHILDREN_MAX, CheckerRunner
 from standfast.node.services import readiness_inputs as inputs
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.tree import build_trees
@@ -58,3 +58,14 @@ def test_hung_checker_is_abandoned_and_its_complete_lines_count():
         return results
 
     assert asyncio.run(run()) == {"a": ServiceResult(name="a")}
+
+
+@pytest.mark.system
+def test_checks_beyond_the_limit_wait_for_their_turn():
+    request = CheckRequest(services=(ServiceToCheck(name="a", resources=()),), path="", batch_timeout_s=60)
+
+    async def run():
+        runner = CheckerRunner((), ("/bin/echo", '{"name": "a"}'))
+        return await asyncio.gather(*(runner.run(request) for _ in range(3 * CHILDREN_MAX)))
+
+    assert all(asyncio.run(run()))
