@@ -2,13 +2,14 @@
 
 import shlex
 from collections.abc import Callable
-from contextlib import ExitStack
 from typing import NamedTuple
 
 from tests.corosync.booted import BootedMachine
 from tests.scorecard.lab import Fault, Lab
 from tests.scorecard.planned_lab import count_starts, find_owner, locate_subject
 from tests.scorecard.planned_workloads import GALERA, GUEST, REPLICATED_MARIADB, Defect, Subject
+
+Repairs = set[tuple[BootedMachine, str]]  # scripts, each with its node
 
 
 class Command(NamedTuple):
@@ -28,7 +29,7 @@ class Command(NamedTuple):
 class Operator:
     """Works on one workload during one event. `repairs` undoes the preparations after the verdict."""
 
-    def __init__(self, lab: Lab, subject: Subject, repairs: ExitStack) -> None:
+    def __init__(self, lab: Lab, subject: Subject, repairs: Repairs) -> None:
         self._lab, self._subject, self._repairs = lab, subject, repairs
         self._service = subject.workload.service
         self._owner = find_owner(lab, subject)
@@ -106,7 +107,7 @@ class Operator:
         )
 
     def _request_standby(self, node: BootedMachine) -> Command:
-        self._repairs.callback(self._lab.run_script, node, f"standfast node unstandby {node.name} --yes")
+        self._repairs.add((node, f"standfast node unstandby {node.name} --yes"))
         return Command(
             f"node standby {node.name} --yes",
             lambda: node not in locate_subject(self._lab, self._subject),
@@ -116,7 +117,7 @@ class Operator:
     def _break(self, defect: Defect, *nodes: BootedMachine) -> None:
         for node in nodes:
             self._lab.run_script(node, defect.cause)
-            self._repairs.callback(self._lab.run_script, node, defect.repair)
+            self._repairs.add((node, defect.repair))
 
     def _list_edited_nodes(self) -> list[BootedMachine]:
         """PostgreSQL's agent distributes the primary's files itself."""

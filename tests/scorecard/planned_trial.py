@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from tests.scorecard.lab import COMMAND_S_MAX, Lab, run_in_parallel
 from tests.scorecard.outside import ANSWER_S_MAX, Client
-from tests.scorecard.planned_events import Command, Operator, PlannedEvent
+from tests.scorecard.planned_events import Command, Operator, PlannedEvent, Repairs
 from tests.scorecard.planned_lab import locate_subject, measure_galera_minority_s, open_planned_lab
 from tests.scorecard.planned_workloads import GALERA, Subject
 from tests.scorecard.trial import QUIET_S, RESET_S_MAX
@@ -45,8 +45,9 @@ class PlannedTrial(ExitStack):
             lab = self.enter_context(open_planned_lab(nodes, subjects))
         try:
             lab.wait_until_healthy()
-            with ExitStack() as repairs:
-                faults = list(_run_event(lab, [*filter(event.applies_to, subjects)], event, repairs))
+            repairs = Repairs()
+            faults = list(_run_event(lab, [*filter(event.applies_to, subjects)], event, repairs))
+            run_in_parallel(lambda repair: lab.run_script(*repair), repairs)
             print(f"{event.name}: {', '.join(faults) or 'pass'}")
             if event.has_defect:
                 lab.run_script(lab.owner, f"standfast service check || true; {lab.manager.cleanup}")
@@ -81,12 +82,13 @@ def judge_command(command: Command, result: Result, client: Client) -> Iterator[
         yield "interrupted"
 
 
-def _run_event(
-    lab: Lab, subjects: Sequence[Subject], event: PlannedEvent, repairs: ExitStack
-) -> Iterator[str]:
+def _run_event(lab: Lab, subjects: Sequence[Subject], event: PlannedEvent, repairs: Repairs) -> Iterator[str]:
     lab.begin_event(event.name)
     began_s = time.monotonic()
-    commands = {subject: event.prepare(Operator(lab, subject, repairs)) for subject in subjects}
+    commands: dict[Subject, Command] = {}
+    run_in_parallel(
+        lambda one: commands.setdefault(one, event.prepare(Operator(lab, one, repairs))), subjects
+    )
     assert _wait_for_clients(lab, subjects), (
         "no writes after the preparation"
     )  # which a stale copy then lacks
