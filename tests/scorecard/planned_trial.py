@@ -71,7 +71,7 @@ def judge_command(command: Command, result: Result, client: Client) -> Iterator[
         yield "down"
     if result.has_succeeded:
         is_true = command.has_effect() or any(
-            f"runs on {node}" in result.output for node in command.list_detours()
+            f"running on {node}" in result.output for node in command.list_detours()
         )
         if client.failed_s > result.ended_s + ANSWER_S_MAX or not is_true:
             yield "false success"

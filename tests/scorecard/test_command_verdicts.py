@@ -30,6 +30,6 @@ def test_commands_are_judged(
 ) -> None:
     client = Client(WORKLOADS[0])
     client.served_s, client.failed_s = [40, 41, 42], failed_s
-    result = Result(has_succeeded, began_s=10, ended_s=20, output="web is moved and runs on c")
+    result = Result(has_succeeded, began_s=10, ended_s=20, output="Warning: web is now running on c")
 
     assert list(judge_command(command, result, client)) == faults

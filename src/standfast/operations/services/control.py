@@ -249,8 +249,10 @@ class ControlServices(Struct, frozen=True, kw_only=True):
         answer = _request_step(context, step)
         if isinstance(answer, Failure) or not is_success(answer):
             return answer
-        outage = await_serving(context, plan.status, moves, self.serving_timeout_s, step.service)
-        return replace(answer, code=Code.FAIL, text=outage) if outage else answer
+        if outage := await_serving(context, plan.status, moves, self.serving_timeout_s, step.service):
+            return replace(answer, code=Code.FAIL, text=outage)
+        before = next((row for row in rows if row.name == step.service and row.endpoints), None)
+        return _correct_owner(context, step, before, answer) if before and answer.owner else answer
 
 
 def list_services_with_failures(ask: DaemonRequestSender) -> tuple[ServiceName, ...]:
@@ -286,6 +288,20 @@ def _await_election(context: Context, clone: ServiceName) -> ServiceOperationRes
         quiet_polls = 0 if any(row.under_way for row in rows) else quiet_polls + 1
         pause(PAUSE_S)
     return ServiceOperationResult(code=Code.FAIL, text=f"no copy was promoted; see: standfast why {role}")
+
+
+def _correct_owner(
+    context: Context, step: Step, before: ServiceStatus, answer: ServiceOperationResult
+) -> ServiceOperationResult:
+    """Return the answer of a failed start if a recovery has moved the service before its endpoints answered."""
+    rows = extract_status(context.ask(GetStatus(), timeout_s=STATUS_S_MAX)).services or ()
+    owner = next((row.owner for row in rows if row.name == before.name and row.state == "started"), None)
+    if owner in (None, answer.owner) or get_instance_kind(before.name) is not InstanceKind.SERVICE:
+        return answer
+    is_back = step.request.operation is Operation.RELOCATE and owner == before.owner
+    name = shorten_service_name(before.name)
+    text = f"{name} did not stay on {answer.owner}, and runs on {owner} instead; see: standfast why {name}"
+    return replace(answer, code=Code.RELOCATE_FAILED if is_back else answer.code, owner=owner, text=text)
 
 
 def _request_step(context: Context, step: Step) -> ServiceAnswer:
