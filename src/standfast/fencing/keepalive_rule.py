@@ -95,10 +95,7 @@ def may_send_keepalive(state: WatcherState, now_ms: int) -> bool:
 
 def needs_lease(state: WatcherState, now_ms: int) -> bool:
     """Return True if the daemon should request a lease. Healthy disks need none."""
-    return any(
-        known.has_untrusted_mailbox or now_ms - known.proven_ms >= max(RENEWAL_MS, known.plan.lease_ms // 6)
-        for known in state.plans
-    )
+    return any(known.has_untrusted_mailbox or now_ms - known.proven_ms >= RENEWAL_MS for known in state.plans)
 
 
 def list_announcements(state: WatcherState, disk: FenceDisk) -> tuple[str, ...]:

@@ -7,6 +7,7 @@ from standfast.conf.corosync import release_defaults
 from standfast.conf.fencing.self_fencing import find_plan
 from standfast.conf.load import load
 from standfast.fencing.failover_time import compute_failover_delay_ms, describe_failover_time
+from standfast.fencing.keepalive_rule import PlanState, WatcherState, needs_lease
 
 
 def read(tolerance):
@@ -32,7 +33,10 @@ def test_plan_gives_the_failover_time_and_the_limit_of_the_watchdog():
 @pytest.mark.parametrize("tolerance", ["2s", "120s"])
 def test_lease_of_the_survivors_outlasts_the_detection(tolerance):
     cluster = read(tolerance).cluster
-    assert find_plan(cluster, 1).lease_ms > compute_failover_delay_ms(cluster)
+    plan = find_plan(cluster, 1)
+    state = WatcherState(plans=(PlanState(plan=plan),))
+    renewal_ms = next(ms for ms in range(0, plan.lease_ms, 100) if needs_lease(state, ms))
+    assert plan.lease_ms - renewal_ms > compute_failover_delay_ms(cluster) + 9000
 
 
 @pytest.mark.parametrize(
