@@ -2,7 +2,9 @@
 
 import json
 import tempfile
+import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -12,6 +14,7 @@ from tests.support.waiting import eventually
 from standfast.lab.client_protocol import DaemonAction
 from standfast.lab.cluster import Lab, LabOptions
 from standfast.lab.layout import LabPaths, node_daemon_command
+from standfast.node.watchdog import TIMEOUT_S
 
 pytestmark = [pytest.mark.lab, pytest.mark.timing]
 NODES = ("vapp1", "vapp2", "vapp3")
@@ -22,6 +25,10 @@ CONFIG = """<cluster name="lab" config_version="1"><totem token="3000"/>
     </cluster>"""
 ENABLE, DISABLE = (f"standfast fence watchdog {verb} --yes" for verb in ("enable", "disable"))
 FIND_SERVICE = "pgrep -f ^/bin/sleep.9002"
+# Ends as soon as the watcher's process exists, long before it can answer.
+AWAIT_WATCHER = (
+    "until pid=$(pgrep -f '^[^ ]*python[^ ]* -m standfast.node.fencing.watcher'); do sleep 0.01; done"
+)
 
 
 def list_armed(cluster: Cluster, nodes: tuple[str, ...] = NODES) -> list[str]:
@@ -90,3 +97,39 @@ def test_hung_node_is_reset_before_the_failover_and_arms_its_watchdog_again(clus
     cluster.run(DISABLE)
     eventually(lambda: not list_armed(cluster))
     assert len(cluster.list_resets()) == 2
+
+
+def interrupt_enabling(cluster: Cluster, signal: str, *actions: DaemonAction) -> str:
+    """Signal the starting watcher of vapp1, operate its daemon, and return the command's error output."""
+    node = cluster.lab.node("vapp1")
+    with ThreadPoolExecutor() as pool:
+        command = pool.submit(cluster.lab.node("vapp2").run, ENABLE.split())
+        pid = node.run(("sh", "-c", f"{AWAIT_WATCHER}; kill -STOP $pid; echo $pid")).stdout
+        for action in actions[:1]:
+            cluster.lab.operate_daemon("vapp1", action)
+        cluster.run(f"kill -{signal} {pid}", "vapp1")
+        for action in actions[1:]:
+            cluster.lab.operate_daemon("vapp1", action)
+        return command.result().stderr
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_crashes_while_the_watchdog_is_being_armed_reset_nothing(cluster: Cluster) -> None:
+    pid = cluster.run(FIND_SERVICE, "vapp1")
+    assert "vapp1: the process standfast-watch has exited" in interrupt_enabling(cluster, "KILL")
+    for signal in ("KILL", "CONT"):
+        interrupt_enabling(cluster, signal, DaemonAction.KILL, DaemonAction.START)
+        await_members(cluster)
+        cluster.run(ENABLE)
+        cluster.run(DISABLE)
+        eventually(lambda: not cluster.lab.node("vapp1").run(("pgrep", "-x", "standfast-watch")).stdout)
+
+    interrupt_enabling(cluster, "CONT", DaemonAction.KILL)
+    time.sleep(2 * TIMEOUT_S)  # the watcher's wait for the daemon, and the watchdog's timeout
+    assert (cluster.run(FIND_SERVICE, "vapp1"), cluster.list_resets()) == (pid, [])
+    assert "standfast fence confirm vapp1" in cluster.lab.node("vapp2").run(ENABLE.split()).stderr
+    cluster.lab.operate_daemon("vapp1", DaemonAction.START)
+    await_members(cluster)
+    cluster.run(ENABLE)
+    assert (list_armed(cluster), cluster.list_resets()) == (list(NODES), [])

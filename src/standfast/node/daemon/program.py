@@ -48,7 +48,11 @@ from standfast.node.daemon.start_signals import EarlySignalHandlers, SignalKeepi
 from standfast.node.daemon.startup_inputs import StartupInputs, load_startup_inputs
 from standfast.node.daemon.watchdog_keeper import WatchdogKeeper, refuse_start_if_reset_due
 from standfast.node.fencing.watchdog_choice import inspect_watchdog, prepare_watchdog
-from standfast.node.fencing.watcher_client import WatcherClient
+from standfast.node.fencing.watcher_client import (
+    WatcherClient,
+    disarm_orphaned_watchdog,
+    is_watchdog_orphaned,
+)
 from standfast.node.files.event_history import NodeHistory
 from standfast.node.files.incidents import CRASHED, DEFECT_FILE, IncidentWarnings, describe_exception
 from standfast.node.files.log import (
@@ -405,7 +409,9 @@ def _open_configured_watchdog(
     driver = find_driver_setting(setup.config, setup.me.nodeid) if _is_watchdog_on_demand(options) else ""
     if (device is not None or driver) and setup.found_running:
         refuse_start_if_reset_due(setup.paths.grace_period_file, setup.me.boot_id)
-    if (watcher := setup.paths.get_watcher_socket(setup.me.boot_id)).exists():
+    if is_watchdog_orphaned(watcher := setup.paths.get_watcher_socket(setup.me.boot_id)):
+        disarm_orphaned_watchdog(watcher, inspect_watchdog(environ).device)
+    if watcher.exists():
         return WatcherClient(watcher, str(device or inspect_watchdog(environ).device or watcher))
     if driver:
         return open_watchdog(prepare_watchdog(environ, driver))

@@ -2,6 +2,9 @@
 
 It outlives daemon restarts and upgrades, so it imports everything at startup and its messages must stay compatible. Its main
 loop performs no disk I/O. If it dies, the watchdog resets the node.
+
+A watchdog that is opened for a proposed configuration is *provisional* until the watcher arms its first plan. No other node
+can rely on it before that, so the death of the daemon or the watcher disarms it instead.
 """
 
 import _thread
@@ -61,6 +64,11 @@ def decode_state(data: bytes) -> rule.WatcherState:
     return from_json(data, rule.WatcherState, bytes_max=MESSAGE_BYTES_MAX)
 
 
+def get_provisional_marker(socket_path: Path) -> Path:
+    """Return the file that exists while the watchdog of the watcher at this socket is provisional."""
+    return socket_path.with_suffix(".provisional")
+
+
 class Watcher:
     """Sends keepalives to the watchdog while the keepalive rule and the daemon permit them."""
 
@@ -68,6 +76,8 @@ class Watcher:
         self._watchdog = watchdog
         self._orders = orders
         self._owner = owner
+        self._marker = get_provisional_marker(Path(orders.getsockname()))
+        self._is_provisional = self._marker.exists()
         self._state = rule.WatcherState(watchdog_ms=watchdog.timeout_ms)
         self._monitors: dict[FenceDisk, MailboxMonitor] = {}
         self._unpolled: list[FenceDisk] = []  # new disks that have no thread yet
@@ -96,6 +106,7 @@ class Watcher:
         elif self._state.message is None:
             self._watchdog.disarm()
             try:
+                self._marker.unlink(missing_ok=True)
                 Path(self._orders.getsockname()).unlink()
             finally:
                 os._exit(0)
@@ -110,6 +121,12 @@ class Watcher:
         mailboxes = {disk: monitor.state for disk, monitor in self._monitors.items()}
         self._state = rule.apply_mailboxes(self._state, mailboxes, read_boottime_ms())
         objection = self._find_objection(read_boottime_ms())
+        if self._is_provisional and self._state.armed_plans:
+            self._marker.unlink(missing_ok=True)  # before any answer reports the plan as armed
+            self._is_provisional = False
+        if self._is_provisional and objection:
+            self._watchdog.disarm()
+            os._exit(0)
         if objection != self._objection:
             self._objection = objection
             self._log.put(f"this node will be reset: {objection}" if objection else "keepalives have resumed")

@@ -16,9 +16,10 @@ from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError
 from standfast.fencing.keepalive_rule import WatcherState
 from standfast.linux.dlm import list_kernel_lockspaces
+from standfast.linux.file_replacement import remove_file
 from standfast.linux.waiting import poll
 from standfast.node.fencing import watcher
-from standfast.node.watchdog import TIMEOUT_S, DeviceWatchdog, reset_without_watchdog
+from standfast.node.watchdog import TIMEOUT_S, DeviceWatchdog, open_watchdog_device, reset_without_watchdog
 from standfast.wire.fence_mailbox import SlotOwner
 
 RELEASE_S_MAX = 20.0
@@ -89,6 +90,8 @@ class WatcherClient:
             self.send(watcher.Keepalive(is_last=True))
         else:
             for _ in poll(RELEASE_S_MAX, _POLL_S):
+                if is_watchdog_orphaned(self._path):
+                    disarm_orphaned_watchdog(self._path, self.name)
                 if not self._path.exists():
                     break
                 self.send(watcher.Release())
@@ -102,9 +105,13 @@ class WatcherClient:
     def _reset_node(self) -> None:
         """Reset the node now, because systemd may take the released watchdog and keep it alive (RuntimeWatchdogSec).
 
-        Other nodes do not rely on a watcher that has never answered.
+        Other nodes do not rely on a watcher that has never answered or is provisional.
         """
-        if self._device is not None or self._has_tried_reset:
+        if (
+            self._device is not None
+            or self._has_tried_reset
+            or watcher.get_provisional_marker(self._path).exists()
+        ):
             return
         self._has_tried_reset = True
         logger.error("watchdog.watcher-died", extra={"device": self.name, "text": "resetting this node"})
@@ -119,6 +126,25 @@ class WatcherClient:
             self._device = None
 
 
+def is_watchdog_orphaned(path: Path) -> bool:
+    """Return True if a provisional watchdog may be open, but no watcher has the socket at `path`."""
+    marker = watcher.get_provisional_marker(path)
+    if not marker.exists():
+        return False
+    with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as probe:
+        # The watcher may have armed a plan just before it died.
+        return probe.connect_ex(str(path)) in (errno.ENOENT, errno.ECONNREFUSED) and marker.exists()
+    return False
+
+
+def disarm_orphaned_watchdog(path: Path, device: str) -> None:
+    """Disarm a watchdog for which `is_watchdog_orphaned` holds, and remove the watcher's files."""
+    with suppress(RefusedError):  # it was never opened, or another program feeds it
+        open_watchdog_device(Path(device)).disarm()
+    remove_file(path)
+    remove_file(watcher.get_provisional_marker(path))
+
+
 def start_watcher(
     path: Path, device: DeviceWatchdog, owner: SlotOwner, environment: Mapping[str, str]
 ) -> WatcherClient:
@@ -129,15 +155,27 @@ def start_watcher(
         descriptors = (device.descriptor, orders.fileno())
         arguments = (device.name, *descriptors, owner.cluster, owner.name, owner.nodeid, owner.boot_id)
         try:
-            subprocess.Popen(
-                (sys.executable, "-m", watcher.__name__, *map(str, arguments)),
+            # The shell exits at once, so that init reaps the watcher, whichever daemon releases it.
+            status = subprocess.Popen(
+                (
+                    "/bin/sh",
+                    "-c",
+                    '"$@" &',
+                    "sh",
+                    sys.executable,
+                    "-m",
+                    watcher.__name__,
+                    *map(str, arguments),
+                ),
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 pass_fds=descriptors,
                 env=environment,
                 cwd="/",
                 start_new_session=True,
-            )
+            ).wait()
+            if status:
+                raise OSError(errno.EAGAIN, os.strerror(errno.EAGAIN))
         except OSError:
             path.unlink()
             raise

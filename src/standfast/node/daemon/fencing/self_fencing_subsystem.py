@@ -21,13 +21,14 @@ from standfast.fencing.watcher_report import describe_timeout_mismatch, list_wat
 from standfast.ids import NodeId
 from standfast.linux.dlm import list_kernel_lockspaces
 from standfast.linux.fence_disk_io import describe_running_sbd
+from standfast.linux.file_replacement import remove_file
 from standfast.node.daemon.exit_reason import Refused, Restarting
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.startup_inputs import build_helper_environment
 from standfast.node.daemon.watchdog_keeper import WatchdogKeeper
 from standfast.node.fencing.watchdog_choice import read_driver
-from standfast.node.fencing.watcher import CHECK_S
-from standfast.node.fencing.watcher_client import WatcherClient, start_watcher
+from standfast.node.fencing.watcher import CHECK_S, get_provisional_marker
+from standfast.node.fencing.watcher_client import WatcherClient, is_watchdog_orphaned, start_watcher
 from standfast.node.stall_detection import read_boottime_ms
 from standfast.node.watchdog import WATCHDOG_REQUIRED, DeviceWatchdog, Watchdog, open_watchdog_device
 from standfast.wire.fence_mailbox import SlotOwner
@@ -46,6 +47,7 @@ class SelfFencingSubsystem:
         self._runtime = runtime
         self._me = runtime.setup.me
         self._keeper = keeper
+        self._socket = runtime.setup.paths.get_watcher_socket(self._me.boot_id)
         self._leases = LeaseNegotiator()
         self._client: WatcherClient | None = None
         self._state = WatcherState()
@@ -79,14 +81,18 @@ class SelfFencingSubsystem:
         proven = {disk.path for disk in plan.disks if self._plan is not None and disk in self._plan.disks}
         deadline_ms = read_boottime_ms() + ARM_MS_MAX
         while plan in self._leases.build_order(self._runtime.get_participant()).plans:
+            if self._client is None:
+                return "the process standfast-watch has exited; see the daemon's log, and repeat the command"
             is_late = read_boottime_ms() > deadline_ms
+            self._keep_until_ms = read_boottime_ms() + RETRY_WINDOW_MS if is_late else 0
+            if is_late and not self._state.checked_ms:
+                return f"the process standfast-watch is still starting after {ARM_MS_MAX // 1000} s; repeat the command"
             items = self._list_items(plan, is_starting=not is_late)
             waiting = [item for item in items if item.condition != Condition.OK and item.name not in proven]
             if not waiting:
                 break
             for item in waiting:
                 if item.has_problem or is_late:
-                    self._keep_until_ms = read_boottime_ms() + RETRY_WINDOW_MS if is_late else 0
                     return join_remedy(item.summary, item.remedy)
             await asyncio.sleep(CHECK_S / 2)
         return ""
@@ -131,12 +137,18 @@ class SelfFencingSubsystem:
             return "" if self._client is not None else self._start_watcher(current)
         if not driver or self._keeper.prepare_device is None:
             return WATCHDOG_REQUIRED
+        marker = get_provisional_marker(self._socket)
         try:
-            device = open_watchdog_device(self._keeper.prepare_device(driver))
-        except RefusedError as refusal:
+            path = self._keeper.prepare_device(driver)
+            if self._plan is None:
+                marker.touch(0o600)
+            device = open_watchdog_device(path)
+        except (OSError, RefusedError) as refusal:
+            remove_file(marker)
             return str(refusal)
         if obstacle := self._start_watcher(device):
             device.disarm()
+            remove_file(marker)
         return obstacle
 
     def _start_watcher(self, watchdog: Watchdog) -> str:
@@ -147,9 +159,8 @@ class SelfFencingSubsystem:
             if obstacle := describe_running_sbd():
                 return obstacle
             owner = SlotOwner(cluster=me.cluster, name=me.name, nodeid=me.nodeid, boot_id=me.boot_id)
-            path = setup.paths.get_watcher_socket(me.boot_id)
             try:
-                watchdog = start_watcher(path, watchdog, owner, dict(build_helper_environment(setup)))
+                watchdog = start_watcher(self._socket, watchdog, owner, dict(build_helper_environment(setup)))
             except OSError as failure:
                 return f"cannot start the watcher: {failure}"
         if not isinstance(watchdog, WatcherClient):
@@ -172,10 +183,11 @@ class SelfFencingSubsystem:
         client.disarm()
         self._keeper.set_watchdog(None)
         self._client, self._state = None, WatcherState()
+        self._config = None  # the next event starts another watcher if the configuration needs one by now
 
     def _can_release(self, order: Enforce) -> bool:
         """Return True if the watchdog was opened for a fence device on which no node can rely any more."""
-        return (
+        return is_watchdog_orphaned(self._socket) or (
             self._keeper.prepare_device is not None
             and order.is_complete
             and not (order.plans or self._state.plans)
