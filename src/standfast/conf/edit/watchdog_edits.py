@@ -10,8 +10,16 @@ from standfast.conf.edit.fence_edits import (
 )
 from standfast.conf.edit.named_edits import list_nodes
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, WATCHDOG, agent_name
-from standfast.conf.fencing.self_fencing import ANY_DRIVER, HARDWARE_DRIVER, LEASE_MARGIN_S_MIN
+from standfast.conf.fencing.self_fencing import (
+    ANY_DRIVER,
+    HARDWARE_DRIVER,
+    LEASE_MARGIN_S_MAX,
+    WATCHDOG_S_MAX,
+    WATCHDOG_S_MIN,
+)
+from standfast.conf.messaging_build import read_stall_tolerance_ms
 from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.values import read_integer
 
 _STORAGE_ELEMENTS = frozenset(
     {"fs", "clusterfs", "netfs", "lvm", "vm"}
@@ -27,11 +35,16 @@ def enable_watchdog_fencing(document: Document, *, accepts_softdog: bool) -> Doc
     has_disks = any(
         found.element.name.lower() in _STORAGE_ELEMENTS for found in iter_descendants(document.root)
     )
+    existing = next(iter(_list_watchdog_devices(document)), None)
+    timeout_s = None if existing is None else read_integer(existing.get("watchdog_timeout") or "")
+    tolerance_s = (read_stall_tolerance_ms(document.root) or 0) // 1000
+    timeout_s = timeout_s or min(max(WATCHDOG_S_MIN, tolerance_s + 1), WATCHDOG_S_MAX)
     defaults = {
-        "lease_margin": str(LEASE_MARGIN_S_MIN),
+        **({"watchdog_timeout": str(timeout_s)} if timeout_s > WATCHDOG_S_MIN else {}),
+        # A stall that the watchdog tolerates must not cost a survivor its lease during a failover.
+        "lease_margin": str(min(timeout_s - 1, LEASE_MARGIN_S_MAX)),
         "driver": HARDWARE_DRIVER if has_disks else ANY_DRIVER,
     }
-    existing = next(iter(_list_watchdog_devices(document)), None)
     settings = {key: value for key, value in defaults.items() if existing is None or not existing.get(key)}
     agents = {agent_name(found.element.get("agent") or "") for found in list_fence_devices(document)}
     spec = FenceDeviceSpec(

@@ -4,8 +4,9 @@ import pytest
 
 from standfast.conf.edit.fence_edits import FenceDeviceSpec, add_fence_device
 from standfast.conf.edit.node_edits import render_initial_conf
+from standfast.conf.edit.storage_edits import change_section
 from standfast.conf.edit.watchdog_edits import enable_watchdog_fencing
-from standfast.conf.fencing.self_fencing import find_driver_setting
+from standfast.conf.fencing.self_fencing import find_driver_setting, find_plan
 from standfast.conf.load import load_cluster
 from standfast.conf.syntax.parse import parse
 
@@ -39,3 +40,12 @@ def test_watchdog_follows_devices_and_precedes_the_operator(agent: str, methods:
     assert [
         method.name for method in load_cluster("cluster.conf", edited.text.encode()).nodes[0].methods
     ] == methods
+
+
+@pytest.mark.parametrize(("tolerance", "timeout_s"), [("3s", 5), ("5s", 6), ("30s", 31), ("120s", 120)])
+def test_watchdog_timeout_follows_the_stall_tolerance(tolerance: str, timeout_s: int) -> None:
+    document = change_section(parse("cluster.conf", CONF.encode()), "totem", {"stall_tolerance": tolerance})
+    edited = enable_watchdog_fencing(document, accepts_softdog=False)
+    plan = find_plan(load_cluster("cluster.conf", edited.text.encode()), 1)
+    assert plan is not None
+    assert plan.watchdog_ms == timeout_s * 1000
