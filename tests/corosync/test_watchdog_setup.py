@@ -1,8 +1,13 @@
 """Two booted machines get watchdog fencing and a quorum server from `cluster setup`. A socket stands for each watchdog."""
 
+import json
+import re
+
 import pytest
 from tests.corosync.administered import boot_with_ssh, get_ssh_key, run_json, run_refused
-from tests.corosync.booted import some_machines
+from tests.corosync.booted import ROOT, some_machines
+from tests.corosync.test_ansible import play, run_ansible
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
 SETUP = "cluster setup shop vapp1 vapp2 --watchdog --yes"
@@ -34,3 +39,22 @@ def test_setup_adds_the_quorum_server_and_the_watchdogs(tmp_path):
         assert "client certificate verified" in third.must("corosync-qnetd-tool", "-lv")
         assert second.must("pgrep", "-x", "standfast-watch")
         assert not run_json(first, "fence watchdog enable --witness vapp3")["changed"]
+        assert "standfast fence watchdog disable" in run_refused(first, "cluster quorum device remove --yes")
+
+        first.write(
+            "/root/inventory", "vapp1 ansible_connection=local ansible_python_interpreter=/usr/bin/python3\n"
+        )
+        run_ansible(first, f"ansible-galaxy collection install --force --offline {ROOT}/ansible")
+        tasks = [
+            {"standfast.ha.watchdog": arguments, "check_mode": check}
+            for arguments in ({"enabled": False}, {"witness": "vapp3"})
+            for check in (True, False, False)
+        ]
+        output = play(first, json.dumps([{"hosts": "vapp1", "gather_facts": False, "tasks": tasks}]))
+        assert re.findall(r"(?m)^(ok|changed): \[vapp1]", output) == ["changed", "changed", "ok"] * 2
+        assert "vapp3: it is a container" in run_refused(first, "node add vapp3 --yes --full-stop")
+
+        second.unplug()
+        eventually(
+            lambda: re.search("fence.done subject=vapp2 .*fence_watchdog", first.journal()), within_s=150
+        )

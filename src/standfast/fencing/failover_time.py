@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from standfast.conf.corosync.timers import compute_stall_tolerance_ms, compute_view_delay
-from standfast.conf.fencing.self_fencing import compute_full_wait_s, find_plan
+from standfast.conf.fencing.self_fencing import estimate_wait_ms, find_plan
 from standfast.conf.model import Cluster
 
 
@@ -26,8 +26,8 @@ def describe_failover_time(old: Cluster, new: Cluster) -> Iterator[str]:
     plans = [plan for node in new.nodes if (plan := find_plan(new, node.nodeid))]
     if not plans:
         return
-    wait_s = max(compute_full_wait_s(new, node.nodeid) for node in new.nodes if find_plan(new, node.nodeid))
-    yield f"a service that waits for watchdog fencing starts up to {wait_s} s later"
+    wait_ms = max(estimate_wait_ms(new, node.nodeid) for node in new.nodes if find_plan(new, node.nodeid))
+    yield f"a service that waits for watchdog fencing starts about {round(wait_ms / 1000)} s later"
     if (watchdog_ms := min(plan.watchdog_ms for plan in plans)) <= tolerance_ms:
         yield (
             f"a watchdog still resets a node that stalls for {watchdog_ms // 1000} s; to raise its timeout, run: "

@@ -111,7 +111,11 @@ def _describe_unarmed_victim(state: ClusterState, new: Cluster) -> Reason:
     """Object to new self-fencing settings for a victim, which cannot learn of them."""
     for victim in state.fence.victims:
         if find_plan(new, victim.nodeid) not in (None, find_plan(state.config, victim.nodeid)):
-            return ReasonCode.FENCING_PENDING(node=state.name_of(victim.nodeid))
+            name = state.name_of(victim.nodeid)
+            return ReasonCode.TEXT(
+                text=f"{name} has not been fenced yet, and cannot arm its watchdog with the new settings; "
+                f"start it, or verify that it is off and run: standfast fence confirm {name}"
+            )
     return NO_REASON
 
 

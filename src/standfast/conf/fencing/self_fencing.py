@@ -26,7 +26,7 @@ NAME_BYTES_MAX = 63
 WATCHDOG_S_MIN, WATCHDOG_S_MAX = 5, 120
 DISK_LEASE_MS = 9_000
 MARGIN_MS = 1_000  # for clock rates and for the reset itself
-RENEWAL_MS = 2_000  # minimum age at which a lease is renewed
+RENEWAL_MS = 2_000  # age at which a lease is renewed
 WAIT_S_MAX = 540  # below the limit for one run of a fence agent
 LEASE_MARGIN_S_MIN, LEASE_MARGIN_S_MAX = 2, 10  # releases without `lease_margin` assume the maximum
 ANY_DRIVER, HARDWARE_DRIVER = "any", "hardware"  # the values of `driver`
@@ -183,7 +183,8 @@ def check_self_fencing(root: Element, cluster: Cluster) -> Iterator[Finding]:
                 yield error(
                     spot,
                     "I331",
-                    f"{where} cannot rely on a watchdog alone: {text}; use fence_disk or a power device",
+                    f"{where} cannot rely on a watchdog alone: {text}; use fence_disk or a power device instead, "
+                    "after: standfast fence watchdog disable",
                 )
             elif len(set(steps)) > 1:
                 yield error(

@@ -10,6 +10,7 @@ from standfast.conf.edit.node_edits import append_node, collect_node_ids, find_n
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.watchdog_edits import find_automatic_watchdog
 from standfast.conf.fencing.fence_devices import needs_fence_methods
+from standfast.conf.fencing.self_fencing import HARDWARE_DRIVER, find_driver_setting
 from standfast.conf.load import load_cluster
 from standfast.conf.syntax.document import Document
 from standfast.errors import StandfastError
@@ -23,6 +24,7 @@ from standfast.operations.cluster.context import (
 )
 from standfast.operations.cluster.maintenance import fetch_status
 from standfast.operations.cluster.node_list import NodeListChange, Restart, RunningCluster
+from standfast.operations.cluster.watchdog_fencing import list_watchdog_problems
 from standfast.operations.config.change import Edit
 from standfast.operations.config.documents import CONF_NAME
 from standfast.operations.services.attributes import write_attribute
@@ -151,6 +153,12 @@ def _plan_join(
     )
     if not found.is_running:
         preflight.refuse_active_predecessor(status, name)
+        cluster = load_cluster(CONF_NAME, (change.text if change else files.conf).encode())
+        for node in cluster.nodes:
+            if node.name.lower() == name.lower() and (driver := find_driver_setting(cluster, node.nodeid)):
+                preflight.refuse_problems(
+                    list_watchdog_problems(facts, needs_hardware=driver == HARDWARE_DRIVER)
+                )
         members = running.list_members(without=name)
         unreachable = context.access.try_connect(members)
         for error in unreachable.values():

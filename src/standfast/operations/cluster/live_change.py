@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from standfast.conf.checks.stack_restart import describe_stack_dependency
+from standfast.conf.fencing.self_fencing import find_driver_setting
 from standfast.conf.load import load_cluster
 from standfast.conf.model import Cluster
 from standfast.errors import RefusedError, StandfastError, UnreachableError
@@ -35,6 +36,8 @@ def check_stack_restart(status: Status, cluster: Cluster, full_stop_remedy: str 
     """Raise RefusedError if restarting corosync on all nodes of `cluster` would interrupt anything, or miss a node."""
     names = {node.name for node in cluster.nodes}
     if obstacle := describe_stack_dependency(cluster, [node.nodeid for node in cluster.nodes]):
+        if cluster.dlm is None and all(find_driver_setting(cluster, node.nodeid) for node in cluster.nodes):
+            obstacle += '; to keep them running, first run "standfast fence watchdog disable"'
         obstacle += f"; to accept the downtime, {full_stop_remedy}"
     elif status.locks is not None and status.locks.held:
         obstacle = (

@@ -63,11 +63,14 @@ class EnableWatchdog(Struct, frozen=True, kw_only=True):
         needs_hardware = self_fencing.find_driver_setting(cluster, nodeid) == self_fencing.HARDWARE_DRIVER
         preflight.refuse_problems(list_watchdog_problems(facts, needs_hardware=needs_hardware))
         names = ", ".join(node.name for node in cluster.nodes)
+        timeouts = self_fencing.find_plan(cluster, nodeid)
+        assert timeouts is not None
         return ClusterPlan(
             summary=summary,
             changes=(
                 *([] if witnessed is document else [f"add the quorum server {self.witness}"]),
                 f"arm a hardware watchdog{'' if needs_hardware else ', or else softdog,'} on {names}",
+                f"reset a node that stalls for {timeouts.watchdog_ms // 1000} s",
                 f"fence a lost node by waiting for its watchdog, so that {timing}",
             ),
             consequence="is safe only if no node is ever paused, as a virtual machine can be"
@@ -125,6 +128,11 @@ class DisableWatchdog(Struct, frozen=True):
     def execute(self, context: ClusterContext, plan: ClusterPlan) -> ClusterResult:
         """Remove the fence device. The daemons then disarm the watchdogs that they opened for it."""
         context.coordinator.submit(disable_watchdog_fencing)
+        if plan.changes and (lost := [node.name for node in fetch_status(context).nodes if node.victim]):
+            context.reporter.warn(
+                f"the watchdogs stay armed until {lost[0]} rejoins or is fenced; if it is off, run: "
+                f"standfast fence confirm {lost[0]}"
+            )
         return ClusterResult(plan.summary)
 
 

@@ -166,13 +166,19 @@ def _iter_watchdog_action(status: Status) -> Iterator[Action]:
         return
     is_enabled = StorageKind.WATCHDOG in kinds
     verb = "disable" if is_enabled else "enable"
+    notes = ["Services keep running."]
+    if len(status.nodes) == 2 and not (status.election and status.election.device_votes_expected):
+        notes.append(
+            "Two nodes need a quorum server, which is set up through ssh. "
+            "Run on a node: standfast fence watchdog enable --witness THIRD-MACHINE"
+        )
     yield Action(
         key=f"watchdog-{verb}",
         name="",
         verb=f"{verb.capitalize()} watchdog fencing",
         title=f"{verb.capitalize()} watchdog fencing",
         arguments=("standfast", "fence", "watchdog", verb, "--yes"),
-        notes=("Services keep running.",),
+        notes=tuple(notes),
         acknowledgement="" if is_enabled else "These machines are never paused or suspended",
         is_grave=True,
     )
