@@ -1,6 +1,7 @@
 """The manual's procedures for watchdogs and for the sbd daemon, through reboots of emulated machines."""
 
 import json
+import re
 
 import pytest
 from tests.machines.conftest import boot_storage_lab
@@ -35,6 +36,7 @@ THREE_NODES = """<cluster name="shop" config_version="1">
 </cluster>"""
 ALL_ONLINE = '[ "$(clustat | grep -c rgmanager)" = 3 ]'
 WATCHDOG_STATE = "/sys/class/watchdog/watchdog0/state"
+RESET = re.compile("softdog: Initiating system reboot|sysrq: Resetting")
 UUID = "0b5e7a52-6f3c-4d0e-9a41-2c8d1e7f5b90"
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 IS_QUORATE = "systemctl -q is-active standfastd; clustat -Q"
@@ -69,9 +71,7 @@ def test_one_command_enables_fencing_with_softdog() -> None:
         one, two, three = lab.machines
 
         def count_resets() -> list[int]:
-            return [
-                lab.read_console_output(node.name).count("Initiating system reboot") for node in lab.machines
-            ]
+            return [len(RESET.findall(lab.read_console_output(node.name))) for node in lab.machines]
 
         lab.shell_on_all(
             "cat >/etc/app; chmod 755 /etc/app",
@@ -85,15 +85,19 @@ def test_one_command_enables_fencing_with_softdog() -> None:
         refusal = three.run(enable)
         assert (refusal.returncode, "soft_noboot" in refusal.stderr) == (1, True), refusal
         two.shell("modprobe -r softdog")
-        # Under emulation, a watcher can take longer to start than an update waits.
-        print(three.shell(f"{enable} || {enable}"))
+        assert "vapp2 (softdog)" in three.shell(enable)
         assert lab.shell_on_all(f"sync -f /; cat {WATCHDOG_STATE}") == ["active"] * 3
         assert one.shell("stat -c %y /run/app") == started
 
-        # A hang, and the boot that follows it.
+        # A node that rejoined after its reset would end the wait for its watchdog.
+        for node in (one, two):
+            node.shell(f"systemctl --no-reload disable standfastd; sync -f /; {ALL_ONLINE}")
+
+        # A hang, and the start that follows it.
         one.shell(f"kill -STOP $({FIND_DAEMON}) $({FIND_WATCHER}) $(pgrep -x corosync)")
         two.wait_until("test -e /run/app")
         assert count_resets() == [1, 0, 0]
+        one.wait_until("systemctl start standfastd")
         one.wait_until(f"grep -x active {WATCHDOG_STATE}; {ALL_ONLINE}")
 
         # An ordinary reboot.
@@ -107,7 +111,9 @@ def test_one_command_enables_fencing_with_softdog() -> None:
         lab.disconnect_network(two.name)
         one.wait_until("test -e /run/app")
         assert count_resets() == [1, 1, 0]
-        lab.switch_off(two.name)
+        assert "it is restarting" not in one.shell("journalctl -b -u standfastd") + three.shell(
+            "journalctl -u standfastd"
+        )
 
         three.shell("standfast fence watchdog disable --yes")
         one.wait_until(f"grep -x inactive {WATCHDOG_STATE}; test -e /run/app")

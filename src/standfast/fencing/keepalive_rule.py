@@ -9,7 +9,13 @@ from collections.abc import Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.fencing.self_fencing import RENEWAL_MS, FenceDisk, SelfFencingPlan, count_required_reads
+from standfast.conf.fencing.self_fencing import (
+    RENEWAL_MS,
+    WATCHDOG_S_MIN,
+    FenceDisk,
+    SelfFencingPlan,
+    count_required_reads,
+)
 from standfast.wire.fence_mailbox import MailboxState
 
 
@@ -91,6 +97,15 @@ def apply_mailboxes(
 def may_send_keepalive(state: WatcherState, now_ms: int) -> bool:
     """Return True if no message has arrived and every armed plan has a recent proof."""
     return state.message is None and not any(known.is_expired(now_ms) for known in state.plans)
+
+
+def is_reset_imminent(state: WatcherState) -> bool:
+    """Return True if an idle node must stop waiting for a late proof, so that it can still disarm its watchdog.
+
+    It keeps half of the watchdog's timeout for that, and at least the shortest timeout.
+    """
+    spare_ms = max(0, min(state.watchdog_ms // 2, state.watchdog_ms - WATCHDOG_S_MIN * 1000))
+    return not may_send_keepalive(state, state.checked_ms - spare_ms)
 
 
 def needs_lease(state: WatcherState, now_ms: int) -> bool:

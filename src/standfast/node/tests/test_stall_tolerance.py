@@ -7,7 +7,7 @@ from standfast.conf.corosync import release_defaults
 from standfast.conf.fencing.self_fencing import find_plan
 from standfast.conf.load import load
 from standfast.fencing.failover_time import compute_failover_delay_ms, describe_failover_time
-from standfast.fencing.keepalive_rule import PlanState, WatcherState, needs_lease
+from standfast.fencing.keepalive_rule import PlanState, WatcherState, is_reset_imminent, needs_lease
 
 
 def read(tolerance):
@@ -50,3 +50,13 @@ def test_lease_of_the_survivors_outlasts_the_detection(tolerance):
 def test_earlier_releases_are_excluded_because_they_would_use_other_timers(adapt):
     loaded = read("3s")
     assert find_config_feature_level(adapt(loaded.cluster, loaded.document.root)).level == 6
+
+
+@pytest.mark.parametrize(("watchdog_ms", "spare_ms"), [(4000, 0), (5000, 0), (8000, 3000), (20_000, 10_000)])
+def test_idle_node_waits_for_a_late_lease_while_its_watchdog_allows(watchdog_ms, spare_ms):
+    known = PlanState(plan=find_plan(read("").cluster, 1), armed_ms=1)
+    due_ms = known.plan.lease_ms + spare_ms
+    states = (
+        WatcherState(plans=(known,), watchdog_ms=watchdog_ms, checked_ms=ms) for ms in (due_ms - 1, due_ms)
+    )
+    assert list(map(is_reset_imminent, states)) == [False, True]

@@ -227,10 +227,8 @@ class SimulatedSelfFencing:
             daemon.port.send(encode(request))
         if state.armed_plans != node.own_work.armed_plans:
             self._world.deliver_event(machine, daemon.incarnation, WatchdogArmed(plans=state.armed_plans))
-        elif not (
-            rule.may_send_keepalive(state, local_ms)
-            or needs_watchdog(node, node.session.me.inherits)
-            or is_fencing_under_way(node)
+        elif rule.is_reset_imminent(state) and not (
+            needs_watchdog(node, node.session.me.inherits) or is_fencing_under_way(node)
         ):
             self._record_reset(machine, "daemon restart")
             self.release(machine)

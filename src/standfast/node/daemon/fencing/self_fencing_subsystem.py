@@ -15,7 +15,13 @@ from standfast.conf.fencing.self_fencing import (
 )
 from standfast.conf.model import Cluster
 from standfast.errors import RefusedError
-from standfast.fencing.keepalive_rule import Enforce, WatcherState, may_send_keepalive, needs_lease
+from standfast.fencing.keepalive_rule import (
+    Enforce,
+    WatcherState,
+    is_reset_imminent,
+    may_send_keepalive,
+    needs_lease,
+)
 from standfast.fencing.sbd import SBD_REQUIRED
 from standfast.fencing.watcher_report import describe_timeout_mismatch, list_watcher_items
 from standfast.ids import NodeId
@@ -205,7 +211,10 @@ class SelfFencingSubsystem:
             self._runtime.dispatcher.dispatch(WatchdogArmed(plans=state.armed_plans))
         if not may_send_keepalive(state, state.checked_ms):
             if self._can_avoid_reset(node):
-                self._runtime.request_exit(Restarting("its fencing lease has expired, and it runs nothing"))
+                if is_reset_imminent(state):
+                    self._runtime.request_exit(
+                        Restarting("its fencing lease has expired, and it runs nothing")
+                    )
             elif was_fed and state.message is None:
                 text = (
                     f"its lease has expired, so its watchdog resets it within {state.watchdog_ms // 1000} s"
