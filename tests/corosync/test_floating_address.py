@@ -68,10 +68,10 @@ class Edge(Rig):
         self.lab.power_on(name)
         self.shell(name, "/etc/init.d/httpd start")
 
-    def run(self, name: str, command: str) -> str:
-        """Run a standfast command that must succeed."""
+    def run(self, name: str, command: str, status: int = 0) -> str:
+        """Run a standfast command that must exit with `status`."""
         done = self.node(name).run(["sh", "-c", f"standfast {command}"], timeout_s=WAIT_S_MAX)
-        assert done.returncode == 0, done.stdout + done.stderr
+        assert done.returncode == status, done.stdout + done.stderr
         return done.stdout
 
     def list_periods(self, address: str) -> tuple[OwnershipPeriod, ...]:
@@ -301,8 +301,8 @@ def test_wait_for_an_address_blocks_no_command_and_only_a_protected_start_fails(
     edge.run("vapp1", f"service create new requires=quorum --resource ip address={taken} --force")
     edge.logs("the start is waiting")
     edge.run("vapp1", "node unstandby vapp2")
-    edge.begin().run("vapp1", "node standby vapp1 --yes")
-    edge.logs("the start is waiting")
+    output = edge.run("vapp1", "node standby vapp1 --yes", status=1)
+    assert f"new is starting: another machine answers for {taken}" in output
     edge.run("vapp1", "resource set new ip arp_probe=0 --yes")
     eventually(lambda: edge.list_holders(taken) == ["vapp2"])
     assert "agent.failed" not in edge.log()

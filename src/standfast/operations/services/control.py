@@ -25,7 +25,12 @@ from standfast.operations.services.move_checks import (
     find_failing_starts,
 )
 from standfast.operations.services.refusal_text import explain_detour, explain_refusal
-from standfast.operations.services.selection import require_services, resolve_node_name, select_services
+from standfast.operations.services.selection import (
+    is_progressing,
+    require_services,
+    resolve_node_name,
+    select_services,
+)
 from standfast.operations.services.service_operation import (
     PLAN_S_MAX,
     STATUS_S_MAX,
@@ -285,7 +290,7 @@ def _await_election(context: Context, clone: ServiceName) -> ServiceOperationRes
         rows = [row for row in status.services or () if row.name == role]
         if any(row.state == "started" for row in rows):
             return None
-        quiet_polls = 0 if any(row.under_way for row in rows) else quiet_polls + 1
+        quiet_polls = 0 if any(row.under_way and is_progressing(row) for row in rows) else quiet_polls + 1
         pause(PAUSE_S)
     return ServiceOperationResult(code=Code.FAIL, text=f"no copy was promoted; see: standfast why {role}")
 

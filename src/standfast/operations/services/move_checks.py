@@ -13,7 +13,7 @@ from standfast.linux.waiting import pause
 from standfast.operations.daemon_client import ANSWER_S_MAX, DaemonRequestSender, extract_status
 from standfast.operations.operation import Context
 from standfast.operations.services.readiness import find_start_obstacles
-from standfast.operations.services.selection import SETTLED, select_services
+from standfast.operations.services.selection import is_progressing, select_services
 from standfast.text import replace_unprintable
 from standfast.wire.control.protocol import GetStatus, Move, ServiceStatus, Status
 
@@ -105,7 +105,7 @@ def _assess_services(
 ) -> tuple[str, str]:
     """Return what is still undecided, and what has failed. Either is "" if there is nothing."""
     pending, failure = status.unavailable if status.services is None else "", ""
-    is_busy = any(one.state not in SETTLED or one.under_way for one in status.services or ())
+    is_busy = any(is_progressing(one) for one in status.services or ())
     for row in (one for one in rows if not one.frozen and status.maintenance is None):
         name = shorten_service_name(row.name)
         if row.state != "started":

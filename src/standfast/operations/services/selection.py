@@ -2,16 +2,23 @@
 
 from collections.abc import Collection
 
+from standfast.alerting.conditions import is_caused_by
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.conf.spelling import did_you_mean
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
 from standfast.text import describe_unknown_node, match_node_name
 from standfast.wire.control.protocol import ServiceStatus, Status
+from standfast.wire.health import CauseKind
 from standfast.wire.node_maintenance import index_maintained_services
 
 SETTLED = ("started", "stopped", "disabled", "failed")
 """The states in which no agent works on a service."""
+
+
+def is_progressing(row: ServiceStatus) -> bool:
+    """Return True during an operation that ends by itself, which the wait for a taken address may never do."""
+    return (row.state not in SETTLED or row.under_way) and not is_caused_by(row, CauseKind.ADDRESS)
 
 
 def select_services(status: Status, names: Collection[str] | None) -> list[ServiceStatus]:

@@ -21,7 +21,7 @@ from standfast.operations.services.move_checks import (
     describe_refusal,
     find_failing_starts,
 )
-from standfast.operations.services.selection import SETTLED
+from standfast.operations.services.selection import is_progressing
 from standfast.operations.services.switchover import accept_losses, check_switchovers
 from standfast.text import match_node_name
 from standfast.wire.attributes import NodeAttribute
@@ -191,7 +191,7 @@ def wait_for_moves(moves: Sequence[Move], nodes: Sequence[str], context: Context
         services = [service for service in known or () if service.name in planned]
         if known is not None:  # a service may have been removed from the configuration
             waiting = {one.name: waiting[one.name] for one in services if one.name in waiting}
-        busy = {one.name for one in services if one.state not in SETTLED or one.under_way}
+        busy = {one.name for one in services if is_progressing(one)}
         has_begun |= busy
         is_held = any(
             service.waits_for == "migration" for service in services
