@@ -312,32 +312,34 @@ def test_wait_for_an_address_blocks_no_command_and_only_a_protected_start_fails(
 
 
 @pytest.mark.long
-def test_dead_router_delays_a_failover_and_a_cold_start_but_prevents_neither(edge: Edge) -> None:
+def test_dead_router_needs_a_confirmation_only_if_it_failed_with_the_peer(edge: Edge) -> None:
     edge.shell("core", f"ip address add {ROUTER}/32 dev eth0")
     edge.shell("vapp2", f"ip route replace default via {ROUTER}", "standfast node restart-daemon")
     eventually(lambda: edge.shell("vapp2", f"grep -lsF {ROUTER} /var/lib/standfast/* || true"))
     edge.await_merge()
     edge.place_services("vapp1")
     edge.shell("core", f"ip address del {ROUTER}/32 dev eth0")
-
-    def await_delayed_takeover() -> None:
-        edge.logs("vapp2 can no longer reach its router")
-        edge.passes(20_000)
-        assert edge.list_holders(ADDRESS) == []
-        edge.await_responses("vapp2")
-
     edge.lab.kill("vapp1")
-    await_delayed_takeover()
-    edge.lab.kill("vapp2")
-    edge.begin().boot("vapp2")
-    edge.shell("vapp2", f"ip route replace default via {ROUTER}")
-    await_delayed_takeover()
+    edge.logs("vapp2 can no longer reach its router")
+    assert "standfast fence confirm vapp1" in " ".join(edge.run("vapp2", "status").split())
+    assert edge.list_holders(ADDRESS) == []
+    edge.run("vapp2", "fence confirm vapp1 --yes")
+    edge.await_responses("vapp2")
+
+    edge.boot("vapp1")
+    edge.await_merge()
+    edge.place_services("vapp1")
+    eventually(lambda: not edge.shell("vapp2", f"grep -lsF {ROUTER} /var/lib/standfast/* || true"))
+    edge.lab.kill("vapp1")
+    edge.await_responses("vapp2")
 
 
 @pytest.mark.long
 def test_requested_start_reports_a_taken_address_and_can_be_cancelled(edge: Edge) -> None:
     def request_start(command: str) -> None:
-        done = edge.node("vapp1").run(["standfast", "service", *command.split()], timeout_s=WAIT_S_MAX)
+        done = edge.node("vapp1").run(
+            ["standfast", "service", *command.split(), "--yes"], timeout_s=WAIT_S_MAX
+        )
         output = " ".join((done.stdout + done.stderr).split())
         assert done.returncode == 1, output
         assert CONFLICT in output
@@ -345,9 +347,9 @@ def test_requested_start_reports_a_taken_address_and_can_be_cancelled(edge: Edge
     edge.place_services("vapp1")
     edge.run("vapp1", "service disable vip")
     edge.shell("core", f"ip address add {ADDRESS}/24 dev eth0")
-    for command in ("stop", "disable"):
+    for command in ("clusvcadm -s vip", "standfast service disable vip"):
         request_start("enable vip")
-        edge.run("vapp1", f"service {command} vip")
+        edge.shell("vapp1", command)
     for command in ("enable vip", "move vip vapp2", "restart vip"):
         request_start(command)
     edge.run("vapp1", "cluster maintenance on")

@@ -113,7 +113,7 @@ def _describe_release_wait(record: ServiceRecord, state: ClusterState) -> str:
         ):
             name = state.name_of(victim.nodeid)
             if record.name in list_releasable_services(state, victim.nodeid):
-                return f"{name} is lost; the service starts when {describe_release_condition(victim)}"
+                return f"{name} is lost; the service starts when {describe_release_condition(victim, state)}"
             return f"{name} must be fenced first, because it may not know of requires=quorum"
     return ""
 

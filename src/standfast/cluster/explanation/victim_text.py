@@ -3,7 +3,7 @@
 from standfast.cluster.fencing.fence_deferral import find_reported_deferral, has_fencing_failed
 from standfast.cluster.fencing.fence_delays import compute_startup_grace_s
 from standfast.cluster.fencing.offline_nodes import is_exempt_from_fencing, list_unstopped_services
-from standfast.cluster.fencing.service_release import ROUTER_WAIT_S
+from standfast.cluster.fencing.service_release import awaits_network_probe
 from standfast.cluster.membership import list_services_awaiting_fencing
 from standfast.cluster.state import ClusterState
 from standfast.conf.checks.quorum_services import list_required_services
@@ -29,7 +29,7 @@ def describe_victim(victim: Victim, state: ClusterState, time_s: int, *, is_deci
     waits = _describe_waiting_services(state, victim.nodeid)
     why = f"{victim.reason}{waits}"
     if is_exempt_from_fencing(state, victim.nodeid) and not (waits and state.maintenance):
-        until = f" until {describe_release_condition(victim)}" if waits and is_decided else ""
+        until = f" until {describe_release_condition(victim, state)}" if waits and is_decided else ""
         return f"{name} is offline, and nothing requires its fencing: {why}{until}"
     if state.node(victim.nodeid) is None and victim.incarnation is None:
         return f"{name} {rename_commands(describe_omitted_node(name))}"
@@ -81,7 +81,7 @@ def build_fencing_progress(victim: Victim, state: ClusterState, *, is_decided: b
     elif is_exempt_from_fencing(state, victim.nodeid):
         remedy = Remedy(RemedyOperation.START_CLUSTER.value) if victim.told == LAST_SEEN_STOPPING else None
         if is_decided and not remedy and not state.member(victim.nodeid):
-            cause += f"; its services fail over when {describe_release_condition(victim)}"
+            cause += f"; its services fail over when {describe_release_condition(victim, state)}"
         return FencingProgress(phase=phase.value, cause=cause, remedy=remedy, is_exempt=True)
     elif not is_decided:
         phase = FencingPhase.PENDING
@@ -120,11 +120,14 @@ def describe_unstopped_services(state: ClusterState, nodeid: NodeId) -> WarningF
     )
 
 
-def describe_release_condition(victim: Victim) -> str:
+def describe_release_condition(victim: Victim, state: ClusterState) -> str:
     """Return what a service with requires="quorum" waits for before it fails over from a victim."""
     if victim.told == LAST_SEEN_STOPPING:
         return 'an operator runs "standfast cluster start"'
-    connected = f"this node has a link, and reaches its router or has tried for {ROUTER_WAIT_S} s"
+    connected = "this node has a link and reaches its router"
+    if awaits_network_probe(state):
+        name = state.name_of(victim.nodeid)
+        connected += f"; if the router is down and {name} is off, run: standfast fence confirm {name}"
     return connected if victim.incarnation else f"it has had time to join, and {connected}"
 
 

@@ -22,9 +22,6 @@ from standfast.services.state.record import ServiceRecord, ServiceState, add_pos
 from standfast.services.state.transitions import mark_gone_from_node, update_state_dependent_fields
 from standfast.wire.reasons import EXPULSIONS, LAST_SEEN_STOPPING, NO_REASON, OWNER_LOST
 
-# How long one of two nodes waits for a lost router. The router may have failed with the peer, or have run on it.
-ROUTER_WAIT_S = 30
-
 
 def propose_releases(state: ClusterState, hosts: Collection[NodeId], now_ms: int) -> list[ReleaseServices]:
     """Propose the releases that are due. A node among `hosts` that has not joined yet gets time to start its daemon."""

@@ -1,9 +1,8 @@
 """Confirms that one of two nodes has its link and its router, before it takes services over without fencing."""
 
 import asyncio
-from time import monotonic
 
-from standfast.cluster.fencing.service_release import ROUTER_WAIT_S, awaits_network_probe
+from standfast.cluster.fencing.service_release import awaits_network_probe
 from standfast.cluster.participant_events import NetworkConfirmed
 from standfast.cluster.state import ClusterState
 from standfast.fencing.two_node_race import describe_isolation
@@ -31,20 +30,17 @@ class TakeoverProbe:
         never: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         while await self._is_due.wait():
             self._is_due.clear()
-            logged, deadline = "", monotonic() + ROUTER_WAIT_S
+            logged = ""
             while (state := self._find_waiting_state()) is not None:
-                seen = await self._race.probe_connectivity(state, (), never)
-                if not seen.has_link:
-                    deadline = monotonic() + ROUTER_WAIT_S
-                if not (isolation := describe_isolation(seen)) or monotonic() >= deadline:
+                isolation = describe_isolation(await self._race.probe_connectivity(state, (), never))
+                if not isolation:
                     self._runtime.dispatcher.dispatch(NetworkConfirmed(state.begun_view))
                     break
                 if isolation != logged:
                     logged = isolation
                     self._runtime.record_event(
                         "takeover.deferred",
-                        f"{self._runtime.setup.me.name} {isolation}, and takes no service over"
-                        + (f" for up to {ROUTER_WAIT_S} s" if seen.has_link else ""),
+                        f"{self._runtime.setup.me.name} {isolation}, and takes no service over",
                     )
                 await asyncio.sleep(RETRY_S)
 
