@@ -6,6 +6,7 @@ from time import time
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.alerting.conditions import is_caused_by
 from standfast.alerting.problem_builder import shorten_service_name
 from standfast.command_line.switchover_risks import index_checked_secondaries
 from standfast.conf.instances import get_configured_name, make_copy_name, make_primary_name
@@ -55,6 +56,7 @@ from standfast.wire.control.protocol import (
     SkippedService,
     Status,
 )
+from standfast.wire.health import CauseKind
 from standfast.wire.ledger import LedgerLine
 from standfast.wire.operations import Code, Operation
 from standfast.wire.paths import PREFIX_VARIABLE
@@ -404,7 +406,12 @@ def _plan_move(
     request = ServiceOperation(operation=operation, service=service, target=target)
     names = (service, service.replace("service:", "primary:", 1))  # moving a clone moves its primary
     row = next((one for one in rows.get(service, ()) if one.name in names), None)
-    if row is not None and target is not None and row.owner == target:
+    if (
+        row is not None
+        and target is not None
+        and row.owner == target
+        and not is_caused_by(row, CauseKind.ADDRESS)
+    ):
         text = f"{row.name} is already running on {target}"
         there = ServiceOperationResult(code=Code.SUCCESS, owner=target, text=text)
         return Step(request=request, service=row.name, changed=False, answer=there)
