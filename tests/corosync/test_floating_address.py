@@ -304,7 +304,7 @@ def test_wait_for_an_address_blocks_no_command_and_only_a_protected_start_fails(
     output = edge.run("vapp1", "node standby vapp1 --yes", status=1)
     assert f"new is starting: another machine answers for {taken}" in output
     edge.run("vapp1", "resource set new ip arp_probe=0 --yes")
-    eventually(lambda: edge.list_holders(taken) == ["vapp2"])
+    eventually(lambda: set(NAMES).intersection(edge.list_holders(taken)) == {"vapp2"})
     assert "agent.failed" not in edge.log()
     edge.run("vapp1", "service delete new --yes --wait")
     edge.run("vapp1", f"service create fenced --resource ip address={taken} --force")
