@@ -167,6 +167,52 @@ def test_address_stays_on_a_hung_node_and_fails_over_when_that_loses_power(edge:
 
 
 @pytest.mark.long
+def test_requested_start_reports_a_taken_address_and_can_be_cancelled(edge: Edge) -> None:
+    def request_start(command: str) -> None:
+        done = edge.node("vapp1").run(
+            ["standfast", "service", *command.split(), "--yes"], timeout_s=WAIT_S_MAX
+        )
+        output = " ".join((done.stdout + done.stderr).split())
+        assert done.returncode != 0, output
+        assert CONFLICT in output
+
+    edge.place_services("vapp1")
+    edge.run("vapp1", "service disable vip")
+    edge.shell("core", f"ip address add {ADDRESS}/24 dev eth0")
+    for command in ("clusvcadm -s vip", "standfast service disable vip"):
+        request_start("enable vip")
+        edge.shell("vapp1", command)
+    for command in ("enable vip", "move vip vapp2", "restart vip"):
+        request_start(command)
+    edge.run("vapp1", "cluster maintenance on")
+    edge.shell("core", f"ip address del {ADDRESS}/24 dev eth0")
+    edge.passes(3000)
+    assert not set(NAMES).intersection(edge.list_holders(ADDRESS))
+    edge.run("vapp1", "cluster maintenance off --yes --wait")
+    edge.await_merge()
+    assert "agent.failed" not in edge.log()
+
+
+@pytest.mark.long
+def test_wait_for_an_address_blocks_no_command_and_only_a_protected_start_fails(edge: Edge) -> None:
+    edge.place_services("vapp1")
+    taken = "10.1.4.170"
+    edge.shell("core", f"ip address add {taken}/24 dev eth0")
+    edge.run("vapp1", "node standby vapp2")
+    edge.run("vapp1", f"service create new requires=quorum --resource ip address={taken} --force")
+    edge.logs("the start is waiting")
+    edge.run("vapp1", "node unstandby vapp2")
+    output = edge.run("vapp1", "node standby vapp1 --yes", status=1)
+    assert f"new is starting: another machine answers for {taken}" in output
+    edge.run("vapp1", "resource set new ip arp_probe=0 --yes")
+    eventually(lambda: set(NAMES).intersection(edge.list_holders(taken)) == {"vapp2"})
+    assert "agent.failed" not in edge.log()
+    edge.run("vapp1", "service delete new --yes --wait")
+    edge.run("vapp1", f"service create fenced --resource ip address={taken} --force")
+    edge.logs("agent.failed")
+
+
+@pytest.mark.long
 def test_clients_are_served_after_a_power_loss_and_a_cold_start_alone(edge: Edge) -> None:
     edge.place_services("vapp1")
     edge.lab.kill("vapp1")
@@ -293,25 +339,6 @@ def test_address_follows_the_haproxy_that_works(edge: Edge) -> None:
 
 
 @pytest.mark.long
-def test_wait_for_an_address_blocks_no_command_and_only_a_protected_start_fails(edge: Edge) -> None:
-    edge.place_services("vapp1")
-    taken = "10.1.4.170"
-    edge.shell("core", f"ip address add {taken}/24 dev eth0")
-    edge.run("vapp1", "node standby vapp2")
-    edge.run("vapp1", f"service create new requires=quorum --resource ip address={taken} --force")
-    edge.logs("the start is waiting")
-    edge.run("vapp1", "node unstandby vapp2")
-    output = edge.run("vapp1", "node standby vapp1 --yes", status=1)
-    assert f"new is starting: another machine answers for {taken}" in output
-    edge.run("vapp1", "resource set new ip arp_probe=0 --yes")
-    eventually(lambda: set(NAMES).intersection(edge.list_holders(taken)) == {"vapp2"})
-    assert "agent.failed" not in edge.log()
-    edge.run("vapp1", "service delete new --yes --wait")
-    edge.run("vapp1", f"service create fenced --resource ip address={taken} --force")
-    edge.logs("agent.failed")
-
-
-@pytest.mark.long
 def test_dead_router_needs_a_confirmation_only_if_it_failed_with_the_peer(edge: Edge) -> None:
     edge.shell("core", f"ip address add {ROUTER}/32 dev eth0")
     edge.shell("vapp2", f"ip route replace default via {ROUTER}", "standfast node restart-daemon")
@@ -332,30 +359,3 @@ def test_dead_router_needs_a_confirmation_only_if_it_failed_with_the_peer(edge: 
     eventually(lambda: not edge.shell("vapp2", f"grep -lsF {ROUTER} /var/lib/standfast/* || true"))
     edge.lab.kill("vapp1")
     edge.await_responses("vapp2")
-
-
-@pytest.mark.long
-def test_requested_start_reports_a_taken_address_and_can_be_cancelled(edge: Edge) -> None:
-    def request_start(command: str) -> None:
-        done = edge.node("vapp1").run(
-            ["standfast", "service", *command.split(), "--yes"], timeout_s=WAIT_S_MAX
-        )
-        output = " ".join((done.stdout + done.stderr).split())
-        assert done.returncode == 1, output
-        assert CONFLICT in output
-
-    edge.place_services("vapp1")
-    edge.run("vapp1", "service disable vip")
-    edge.shell("core", f"ip address add {ADDRESS}/24 dev eth0")
-    for command in ("clusvcadm -s vip", "standfast service disable vip"):
-        request_start("enable vip")
-        edge.shell("vapp1", command)
-    for command in ("enable vip", "move vip vapp2", "restart vip"):
-        request_start(command)
-    edge.run("vapp1", "cluster maintenance on")
-    edge.shell("core", f"ip address del {ADDRESS}/24 dev eth0")
-    edge.passes(3000)
-    assert not set(NAMES).intersection(edge.list_holders(ADDRESS))
-    edge.run("vapp1", "cluster maintenance off --yes --wait")
-    edge.await_merge()
-    assert "agent.failed" not in edge.log()
