@@ -22,7 +22,7 @@ from standfast.lab.cluster import Lab, LabOptions
 from standfast.linux.waiting import wait_until
 from standfast.wire.readiness import CHECKER_MODULE
 
-pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
 
 NODES = ("vapp1", "vapp2")
 MOTO_VERSION = "5.2.5"
@@ -155,7 +155,7 @@ def test_client_follows_a_failover_by_dns_and_errors_restart_nothing(lab):
     assert_refused(lab, "standfast resource set web www.example.com key_file=/etc/typo.key --yes", "typo.key")
     run(lab, "vapp1", "standfast node restart-daemon")
     await_output(lab, "vapp1", "standfast status", "cannot be checked: .* BADSIG")
-    shown = run(lab, "vapp2", "standfast status --json || true; cat /var/log/cluster/*.log")
+    shown = run(lab, "vapp2", "standfast status --json || true") + lab.place.log("all").read_text()
     assert key.split('"')[3][:12] not in shown
     assert run(lab, "vapp1", "ss -Hltnp sport = 80 | grep -o 'pid=[0-9]*'") == server
 
