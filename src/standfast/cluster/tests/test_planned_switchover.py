@@ -290,3 +290,23 @@ def test_last_galera_server_outlasts_a_state_transfer():
     assert list_interrupted_nodes(cluster) == set()
     cluster.tell(f"ended {tasks[1][0]} {tasks[1][1].service} ok")
     assert list_interrupted_nodes(cluster) == {2}
+
+
+@pytest.mark.parametrize("how", ["restart", "change"])
+def test_elected_copy_waits_for_the_former_primary_without_an_outage_alert(how):
+    cluster = start_cluster((1,), agent="mariadb", check="")
+    cluster.tell("agents by hand")
+    begin_rolling(cluster, how, agent="mariadb", check="")
+    for node, task in cluster.world.agents.tasks:  # grows with each step
+        if cluster.state.service("copy:db@node1").state == "starting":
+            break
+        if task.service in cluster.world.machines[node].at_work:  # notifications end at once
+            cluster.tell(f"ended {node} {task.service} ok")
+        if cluster.state.service("copy:db@node1").state == "stopping":
+            cluster.write(1, "master-db", None)
+    cluster.write(2, "master-db", "1")
+    assert "is known to have started" in cluster.explain("primary:db")
+    assert [
+        any(one.severity is Severity.DOWN for one in build_status(cluster, after_s).problems)
+        for after_s in (30, 100)
+    ] == [False, True]

@@ -16,8 +16,17 @@ ELECTION_S_MAX = 90  # the agents vote in their monitors, by default every 30 s
 
 
 def is_election_pending(role: ServiceRecord, context: SchedulerContext, time_s: int) -> bool:
-    """Return True while the agents still have time to elect a successor. `time_s` is Unix time."""
-    return time_s - role.transition_s <= ELECTION_S_MAX and bool(list_election_candidates(role, context))
+    """Return True while the agents still have time to elect a successor. `time_s` is Unix time.
+
+    This includes the start of a copy, such as the restarted former primary, for which the winner's promotion waits.
+    """
+    if time_s - role.transition_s > ELECTION_S_MAX or (copies := _find_voters(role, context)) is None:
+        return False
+    is_starting = any(
+        (copy := copies.get_copy(nodeid)) and copy.state is ServiceState.STARTING
+        for nodeid in context.reachable
+    )
+    return bool((is_starting and copies.started) or list_election_candidates(role, context))
 
 
 def is_election_planned(role: ServiceRecord, context: SchedulerContext, time_s: int) -> bool:
@@ -35,11 +44,7 @@ def is_election_planned(role: ServiceRecord, context: SchedulerContext, time_s: 
 
 def list_election_candidates(role: ServiceRecord, context: SchedulerContext) -> list[NodeId]:
     """Return the nodes whose agents are about to elect the successor of a primary; none if no election is due."""
-    is_vacant = role.state is ServiceState.STOPPED and not (role.parked or role.frozen or role.removed)
-    if not (is_vacant and is_primary(role.name)) or role.last_owner is None:
-        return []
-    copies = CopySet(role.name, context)
-    if not has_agent(copies.service, MARIADB):
+    if (copies := _find_voters(role, context)) is None:
         return []
     nodes = [copy.owner for copy in copies.started if copy.owner is not None]
     if role.successors and set(nodes).isdisjoint(role.successors):
@@ -66,3 +71,12 @@ def explain_missing_scores(role: ServiceRecord, context: SchedulerContext) -> st
         f"no copy has a promotion score, and the agents may be waiting for the data on {', '.join(absent)}; "
         'return it to service, or see "Starting without a node" in the manual'
     )
+
+
+def _find_voters(role: ServiceRecord, context: SchedulerContext) -> CopySet | None:
+    """Return the copies of a clone whose primary has gone, if their agents elect the next one."""
+    is_vacant = role.state is ServiceState.STOPPED and not (role.parked or role.frozen or role.removed)
+    if not (is_vacant and is_primary(role.name)) or role.last_owner is None:
+        return None
+    copies = CopySet(role.name, context)
+    return copies if has_agent(copies.service, MARIADB) else None
