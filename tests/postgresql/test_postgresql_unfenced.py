@@ -57,7 +57,8 @@ def test_running_pair_is_converted_and_fails_over_only_while_it_is_synchronous()
             site.await_writes(A)
             site.lab.kill(A)
         site.wait_for(
-            lambda: site.read_replicas(B).text.startswith("waiting for"), "the wait for the primary"
+            lambda: site.read_replicas(B).text.startswith(f"waiting for the data of {A}"),
+            "the wait for the primary",
         )
         site.log(site.read_replicas(B).text)
         assert site.query(B, "select pg_is_in_recovery()") == "t"
