@@ -52,7 +52,12 @@ def test_setup_adds_the_quorum_server_and_the_watchdogs(tmp_path):
         ]
         output = play(first, json.dumps([{"hosts": "vapp1", "gather_facts": False, "tasks": tasks}]))
         assert re.findall(r"(?m)^(ok|changed): \[vapp1]", output) == ["changed", "changed", "ok"] * 2
-        assert "vapp3: it is a container" in run_refused(first, "node add vapp3 --yes --full-stop")
+
+        second.must("systemctl", "stop", "corosync")
+        second.must("mv", "/etc/default/standfast", "/root")
+        assert "vapp2: it is a container" in run_refused(first, "node add vapp2 --yes")
+        second.must("mv", "/root/standfast", "/etc/default")
+        run_json(first, "node add vapp2 --yes")
 
         second.unplug()
         eventually(
