@@ -102,8 +102,9 @@ _SERVERS = {workload.name: workload for workload in WORKLOADS}
 _MARIADB_FILE = "/etc/mysql/mariadb.conf.d/70-cluster.cnf"
 _MARIADB_PROBE = "mariadb -Ne 'select @@max_connections' | grep -x 77"
 _MARIADB_PARAMETER = Change("sql additional_parameters=--max-connections=77", _MARIADB_PROBE)
-_MARIADB_CHECK = f"""
+_MARIADB_REPLICA = f"""
 echo {shlex.quote(_read_example("mariadb-check"))} | install /dev/stdin /etc/mysql/check-replica
+echo $OTHERS | grep , || echo {shlex.quote(_read_example("mariadb-pair-settings"))} >>{_MARIADB_FILE}
 """
 _REDIS = f"""
 echo {shlex.quote(_read_example("redis-settings"))} >>/etc/redis/redis.conf
@@ -179,7 +180,7 @@ REPLICATED_MARIADB = Subject(
     _SERVERS["mariadb"]._replace(
         name="replicated-mariadb",
         service="db",
-        prepare=_prepare_mariadb("mariadb-settings", _read_example("mariadb-sql")) + _MARIADB_CHECK,
+        prepare=_prepare_mariadb("mariadb-settings", _read_example("mariadb-sql")) + _MARIADB_REPLICA,
         recipe=_build_recipe("mariadb-services", "db", _SERVERS["mariadb"].address),
         mountpoint="",
     ),
