@@ -310,3 +310,14 @@ def test_elected_copy_waits_for_the_former_primary_without_an_outage_alert(how):
         any(one.severity is Severity.DOWN for one in build_status(cluster, after_s).problems)
         for after_s in (30, 100)
     ] == [False, True]
+
+
+def test_change_is_not_paused_by_the_missing_score_of_the_changing_copy():
+    cluster = start_cluster(**GALERA)
+    cluster.tell("agents by hand")
+    begin_rolling(cluster, "change", **GALERA)
+    cluster.write(1, "master-db", None)
+    for node, task in cluster.world.agents.tasks:  # grows with each step
+        assert not any(row.change_obstacle for row in build_status(cluster).services)
+        cluster.tell(f"ended {node} {task.service} ok")
+    assert any(row.change_obstacle for row in build_status(cluster).services)

@@ -177,7 +177,8 @@ class CopySet:
         """Return why a started copy will not catch up or serve unaided, with a remedy, or ""."""
         if failure := self.context.unserving_copies.get(copy.name):
             return failure
-        if copy.owner is not None and (role := self._find_vacant_role(copy)):
+        # A copy that is applying a change gets its score only when its resources have started again.
+        if copy.owner is not None and not copy.may_change and (role := self._find_vacant_role(copy)):
             score = get_promotion_scores(role.name, self.context.placement).get(copy.owner)
             cause = "its promotion has failed" if role.retry_at_ms else check_promotion_score(score)
             return f"{cause}; see: standfast why {quote(role.name)}" if cause else ""
