@@ -15,6 +15,7 @@ from standfast.lab.cluster import Lab, LabOptions
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 NAMES = ("vapp1", "vapp2")
+OWNERS = {"service:vip": "vapp1", "service:db1": "vapp1", "service:db2": "vapp2", "service:proxy": "vapp2"}
 ROUTER = "10.1.4.253"
 DOMAINS = "".join(
     f'<failoverdomain name="{name}"><failoverdomainnode name="{name}"/></failoverdomain>' for name in NAMES
@@ -28,15 +29,26 @@ CONFIG = f"""<cluster name="edge" config_version="1">
 <service name="db2" domain="vapp2"><process name="db2" command="/bin/sleep 7002"/></service>
 </rm></cluster>
 """
+FOLLOWERS = (
+    CONFIG.replace(
+        '<process name="db1"', '<colocate service="vip"/><after service="vip"/><process name="db1"'
+    )
+    .replace('<process name="db2"', '<colocate service="proxy"/><after service="proxy"/><process name="db2"')
+    .replace(
+        "</rm>",
+        '<service name="proxy" requires="quorum" domain="vapp2">'
+        '<process name="proxy" command="/bin/sleep 7003"/></service></rm>',
+    )
+)
 
 
 @pytest.fixture
-def rig() -> Iterator[Rig]:
+def rig(request: pytest.FixtureRequest) -> Iterator[Rig]:
     need_corosync()
     with tempfile.TemporaryDirectory(prefix="sf-pair-", dir="/tmp") as name:
         directory = Path(name)
         directory.chmod(0o755)
-        (directory / "cluster.conf").write_text(CONFIG)
+        (directory / "cluster.conf").write_text(getattr(request, "param", CONFIG))
         options = LabOptions(directory=directory / "lab", config=directory / "cluster.conf", corosync=True)
         with Lab.up(options) as lab, report_lab_logs(options.directory):
             yield Rig(lab, NAMES, ADDRESS)
@@ -47,8 +59,9 @@ def is_settled(rig: Rig, name: str) -> bool:
     status = rig.status(name)
     if status is None or not all(node.manager and not node.victim for node in status.nodes):
         return False
-    owners = {row.name: row.owner for row in status.services or () if row.state == "started"}
-    return owners == {"service:vip": "vapp1", "service:db1": "vapp1", "service:db2": "vapp2"}
+    return bool(status.services) and all(
+        (row.state, row.owner) == ("started", OWNERS[row.name]) for row in status.services
+    )
 
 
 def test_takeover_waits_for_the_router_and_the_merge_loses_nothing_silently(rig: Rig) -> None:
@@ -80,3 +93,22 @@ def test_takeover_waits_for_the_router_and_the_merge_loses_nothing_silently(rig:
     (loser,) = (name for name in NAMES if f"from-{name}" not in active)
     assert f"from-{loser}" in rig.shell(loser, "cat /var/lib/standfast/versions/2.*conf")
     assert "version 2 was replaced" in " ".join(rig.shell(loser, "standfast status || true").split())
+
+
+@pytest.mark.parametrize("rig", [FOLLOWERS], ids=["followers"], indirect=True)
+def test_leaders_fail_over_alone_and_the_merge_restarts_no_follower(rig: Rig) -> None:
+    def list_pids(digits: str) -> list[list[str]]:
+        return [rig.shell(name, f"pgrep -f '^/bin/sleep 700[{digits}]' || true").split() for name in NAMES]
+
+    eventually(lambda: all(is_settled(rig, name) for name in NAMES))
+    followers, proxy = list_pids("12"), list_pids("3")
+    assert list(map(len, followers + proxy)) == [1, 1, 0, 1]
+
+    rig.lab.cut(*NAMES)
+    eventually(lambda: set(rig.holders()) == set(NAMES) and all(list_pids("3")))
+    assert list_pids("12") == followers
+
+    rig.lab.heal()
+    eventually(lambda: all(is_settled(rig, name) for name in NAMES))
+    eventually(lambda: rig.holders() == ("vapp1",) and list_pids("3") == proxy)
+    assert list_pids("12") == followers
