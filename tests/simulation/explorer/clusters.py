@@ -16,8 +16,8 @@ WORKLOADS = {
     "clone": '<clone primaries="1" notify="1">',
     "replicated": '<clone primaries="1" replication="degrade">',
 }
-QUORUM_WORKLOADS = ("mixed", "mixed-no-device", "quorum-no-device")
-"""Like `follower`, with requires="quorum" for web or for all services."""
+QUORUM_WORKLOADS = ("mixed", "mixed-no-device", "quorum-no-device", "leader-no-device")
+"""Like `follower`, with requires="quorum" for web, for all services, or for web and db."""
 DB, VIP, WEB = SERVICES = ("service:db", "service:vip", "service:web")
 PRIMARY = "primary:db"
 MOVABLE_ADDRESS = "192.0.2.4"
@@ -38,6 +38,7 @@ def build_config(
         fence = device = ""
     web = 'requires="quorum"' if workload in QUORUM_WORKLOADS and not is_toggled else ""
     others = 'requires="quorum"' if workload.startswith("quorum") else ""
+    db = 'requires="quorum"' if workload.startswith("leader") else others
     nodes = "".join(
         f'<clusternode name="node{n}" nodeid="{n}">{fence.format(n)}</clusternode>'
         for n in range(1, count + 1)
@@ -49,7 +50,7 @@ def build_config(
     text = f"""<cluster name="story" config_version="{version}">{quorum}<clusternodes>{nodes}</clusternodes>
       <fencedevices>{device}</fencedevices>
       <rm>
-        {clone}<service name="db" {others}>{server}</service>{clone and "</clone>"}
+        {clone}<service name="db" {db}>{server}</service>{clone and "</clone>"}
         <service name="vip" {others}>
           <colocate {leader}/><after {leader}/><ip address="192.0.2.2"/>{movable if is_moved else ""}
         </service>

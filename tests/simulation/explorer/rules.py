@@ -97,9 +97,6 @@ def _list_causes(before: ExploredWorld, step: str, after: ExploredWorld) -> set[
             or (host is named and verb in _VACATES_NODE)
         ):
             groups.add(get_group(name))
-    for pair in after.overlaps:  # a merge ends one of two instances
-        common = set.intersection(*(before.machines[nodeid].active for nodeid in pair))
-        groups.update(get_group(name) for name in SERVICES if common & list_resources(before.cluster, name))
     for machine in before.machines.values():  # a failed stop is repeated
         groups.update(get_group(name) for name, phase in machine.truth.items() if phase == BROKEN)
     if verb in ("unstandby", "node-maintenance-off"):  # the services return
@@ -128,6 +125,8 @@ def _check_interruptions(before: ExploredWorld, step: str, after: ExploredWorld)
     for machine, name in after.interruptions:
         if get_group(name) in causes or machine.nodeid in after.inquorate:
             continue
+        if _is_second_instance(before, machine.nodeid, name, after):
+            continue
         if is_copy(name) and not all(
             (host := world.machines[machine.nodeid]).state
             and _accepts_services(host.state, host)
@@ -137,6 +136,14 @@ def _check_interruptions(before: ExploredWorld, step: str, after: ExploredWorld)
             continue
         is_foreign_fault = any(other.fault for other in after.machines.values() if other is not machine)
         yield f"{'S11' if is_foreign_fault else 'S8'}: {name} is stopped on {machine.name} without a cause"
+
+
+def _is_second_instance(before: ExploredWorld, nodeid: int, name: str, after: ExploredWorld) -> bool:
+    """Return True if a service ran on two nodes, and the other node has kept it."""
+    stopped = {machine.nodeid for machine, other in after.interruptions if other == name}
+    return name in list_quorum_services(before.machines[nodeid].disk) and any(
+        name in machine.truth for n, machine in before.machines.items() if n not in stopped
+    )
 
 
 def _check_overlaps(before: ExploredWorld, after: ExploredWorld) -> Iterator[str]:
@@ -195,14 +202,21 @@ def _check_planned_stops(before: ExploredWorld, after: ExploredWorld) -> Iterato
 def _check_progress(world: ExploredWorld) -> Iterator[str]:
     """If the healthy nodes have quorum, they serve and finish their moves without any repair."""
     state = world.console and world.console.state
-    if not state or world.failed_devices or not world.has_fence_device:
+    if not state or world.failed_devices:
         return
+    # Without a device, nothing removes an impaired node, and an edit may have left a lost one another definition.
+    is_unfenced = not world.has_fence_device and bool(state.fence.victims)
+    if not world.has_fence_device and any(machine.fault for machine in world.machines.values()):
+        return
+    is_edited = any(machine.disk != state.config for machine in world.machines.values())
     healthy = [machine for machine in world.machines.values() if machine.is_quorate and not machine.fault]
     if 2 * len(healthy) < len(world.machines) or (world.console not in healthy and state.fence.victims):
         return
     for name, host in world.locate_services().items():
         group = get_group(name)
         if _is_held(state, group) or not _list_candidates(world, state, name):
+            continue
+        if is_unfenced and (is_edited or name not in list_quorum_services(state.config)):
             continue
         if any(find_caused_fencing(state, record.name) for record in _list_records(state, group)):
             continue
@@ -286,6 +300,8 @@ def _has_cause(world: ExploredWorld, problem: Problem) -> bool:
     machines, state = world.machines.values(), world.console.state
     verbs = {step.split()[0] for step in world.path}
     absent = {m.name for m in machines if not m.daemon or not world.are_connected(m, world.console)}
+    # The loser of a merge rejoins only after its stops have ended.
+    absent |= {m.name for m in machines if m.blocked and m.daemon and m.daemon.session.evicted}
     has_fault = any(machine.fault for machine in machines)
     has_failed = bool(verbs & {"crash", "move-by-hand", Fault.STOPS_FAIL, Fault.CANNOT_FORK})
     is_degraded = bool(

@@ -37,6 +37,7 @@ SEARCHES = [
     "qdevice replicated partitions 3",
     "two mixed-no-device requires 3",
     "two quorum-no-device requires 3",
+    "two leader-no-device requires 3",
     "three mixed requires 2",
 ]
 LONG_SEARCHES = [

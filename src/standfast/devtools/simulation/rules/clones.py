@@ -33,13 +33,13 @@ class InstanceCount(InstanceRule):
     def check_start(self, one: Instance) -> Iterator[str]:
         """Count the other instances."""
         clones = [service.clone for service in one.list_definitions() if service.clone]
-        if not clones and not all(service.requires_fencing for service in one.list_definitions()):
-            return  # S1, S5 and V1 judge it
         limit = max((clone.primaries if one.is_primary else clone.copies for clone in clones), default=1)
         lost = [
             o for o in self.instances.unfenced if (o.service, o.is_primary) == (one.service, one.is_primary)
         ]
         others = [o for o in self.instances.list_peers(one) + lost if not one.may_ignore(o)]
+        if not clones and not all(service.requires_fencing for service in one.list_definitions()):
+            others = [o for o in others if all(service.requires_fencing for service in o.list_definitions())]
         if len(others) >= limit:
             yield f"{one} exceeds the limit of {limit}, beside {', '.join(map(str, others))}"
 

@@ -129,7 +129,7 @@ class FalseAlarm(InstanceRule):
             case ProblemKind.FENCE_DEVICE_FAILED:
                 return problem.about in self._unfit
             case ProblemKind.FENCE_DEVICE_MISSING:
-                may_need_one = not self._events[""].isdisjoint(("requires fencing", "update"))
+                may_need_one = "requires fencing" in self._events[""]
                 return may_need_one and not all(node.methods for node in config.nodes)
             case "dropped-update":
                 return config.two_node and {"update", "requires quorum"} <= self._events[""]
