@@ -87,9 +87,13 @@ def list_releasable_services(state: ClusterState, nodeid: NodeId) -> list[Servic
 
 def is_node_fencing_required(state: ClusterState, nodeid: NodeId) -> bool:
     """Return True if a service, a lock or shared storage requires the fencing of this node once it is lost."""
+    return is_fencing_in_use(state) or not _read_effective_waiver(state, nodeid).is_total
+
+
+def is_fencing_in_use(state: ClusterState) -> bool:
+    """Return True if a lock, shared storage or a service of the active configuration requires fencing."""
     return (
         not build_waiver(state.config).is_total
-        or not _read_effective_waiver(state, nodeid).is_total
         or state.config.dlm is not None
         or any(member.uses_locks or member.uses_dlm for member in state.members)
     )

@@ -5,7 +5,11 @@ A lost node stays a victim even if nothing requires its fencing, because a later
 
 from msgspec.structs import replace
 
-from standfast.cluster.fencing.fence_waivers import has_quorum_services, is_node_fencing_required
+from standfast.cluster.fencing.fence_waivers import (
+    has_quorum_services,
+    is_fencing_in_use,
+    is_node_fencing_required,
+)
 from standfast.cluster.membership import list_services_awaiting_fencing, reevaluate_placement
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.fencing.domain import Victim
@@ -17,9 +21,16 @@ FAILED_STOP = "a failed stop"  # in `ServiceRecord.delays`, for the second insta
 
 
 def is_exempt_from_fencing(state: ClusterState, nodeid: NodeId) -> bool:
-    """Return True if a node has no fence method and needs none."""
+    """Return True if a node has no fence method and needs none.
+
+    Only a victim is judged by its waiver. That of another node narrows for an update that may yet be rejected.
+    """
     node = state.node(nodeid)
-    return not (node and node.methods) and not is_node_fencing_required(state, nodeid)
+    if node and node.methods:
+        return False
+    if state.fence.victim(nodeid) is None and has_quorum_services(state.config):
+        return not is_fencing_in_use(state)
+    return not is_node_fencing_required(state, nodeid)
 
 
 def find_pending_victim(state: ClusterState, nodeid: NodeId) -> Victim | None:

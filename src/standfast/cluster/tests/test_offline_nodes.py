@@ -45,6 +45,15 @@ def test_device_is_missing_only_if_a_service_requires_fencing():
     assert ProblemKind.FENCE_DEVICE_MISSING in list_problems(UnfencedCluster(VIP, DB))
 
 
+def test_update_that_is_only_staged_asks_for_no_device():
+    cluster = UnfencedCluster(VIP)
+    cluster.tell("stage 2 by hand")
+    cluster.update(VIP, DB)
+    assert list_problems(cluster) == []
+    cluster.tell("staged 2 ok")
+    assert ProblemKind.FENCE_DEVICE_MISSING in list_problems(cluster)
+
+
 def test_status_shows_an_offline_node(degraded):
     status = read_status(degraded)
     assert list_problems(degraded) == [ProblemKind.NODE_OFFLINE]
