@@ -129,16 +129,16 @@ def test_mariadb_loses_no_write_to_a_lock_or_to_a_shutdown_without_replication()
             cluster.wait_for(lambda: "DO SLEEP" in cluster.run(node, "mariadb-admin processlist"), "the lock")
 
         hold_lock(first, "LOCK TABLES app.entries WRITE")
-        cluster.run(first, f"standfast node standby {first}")
+        cluster.run(first, f"standfast node standby {first} --yes")
         second = client.write_and_verify(NODES - {first})
-        cluster.run(first, f"standfast node unstandby {first}")
+        cluster.run(first, f"standfast node unstandby {first} --yes")
         client.write_and_verify(NODES)
 
         (third,) = NODES - {first, second}
         cluster.run(first, "mariadb -e 'STOP SLAVE SQL_THREAD'")
         hold_lock(third, "FLUSH TABLES WITH READ LOCK")
         assert client.insert_row() == second
-        assert "may lose writes" in cluster.run(first, f"! standfast node standby {second} 2>&1")
+        assert "may lose writes" in cluster.run(first, f"! standfast node standby {second} --yes 2>&1")
         cluster.run(second, "standfast down")
         cluster.wait_for(
             lambda: "master-sql" in cluster.run(first, "standfast attribute list"), "an election"
