@@ -7,7 +7,7 @@ import time
 from collections.abc import Sequence
 from itertools import product
 
-from tests.simulation.explorer.clusters import LAYOUTS, QUORUM_WORKLOADS, WORKLOADS
+from tests.simulation.explorer.clusters import DETACH_WORKLOAD, LAYOUTS, QUORUM_WORKLOADS, WORKLOADS
 from tests.simulation.explorer.remedies import list_remedies
 from tests.simulation.explorer.search import THEMES, Search, Violation, take_step
 from tests.simulation.explorer.steps import list_steps
@@ -22,7 +22,7 @@ def main(argv: Sequence[str]) -> int:
     """Return 0 if all rules hold, 1 after a violation, and 2 for a wrong argument."""
     parser = argparse.ArgumentParser(prog=COMMAND, description=__doc__, allow_abbrev=False)
     parser.add_argument("--layout", nargs="+", choices=LAYOUTS, default=LAYOUTS, help="default: each")
-    workloads = (*WORKLOADS, *QUORUM_WORKLOADS)
+    workloads = (*WORKLOADS, *QUORUM_WORKLOADS, DETACH_WORKLOAD)
     parser.add_argument("--workload", nargs="+", choices=workloads, default=workloads, help="default: each")
     parser.add_argument("--theme", nargs="+", choices=THEMES, default=["all"], help="default: all")
     parser.add_argument("--depth", type=int, default=2, help="the number of steps (default: 2)")
@@ -31,13 +31,19 @@ def main(argv: Sequence[str]) -> int:
     options = parser.parse_args(argv)
     if options.depth < 1:
         parser.error("--depth must be at least 1")
+    if list(options.workload) == [DETACH_WORKLOAD] and "three" not in options.layout:
+        parser.error(f"{DETACH_WORKLOAD} needs --layout three")
     if options.replay is not None:
         if len(options.layout) > 1 or len(options.workload) > 1:
             parser.error("--replay needs one --layout and one --workload")
         steps = [" ".join(step.split()) for step in options.replay.split(";") if step.strip()]
         return _replay_steps(*options.layout, *options.workload, steps)
     searches = product(options.layout, options.workload, options.theme)
-    return max(_run_search(*search, options) for search in searches)
+    return max(
+        _run_search(layout, workload, theme, options)
+        for layout, workload, theme in searches
+        if workload != DETACH_WORKLOAD or layout == "three"
+    )
 
 
 def _run_search(layout: str, workload: str, theme: str, options: argparse.Namespace) -> int:

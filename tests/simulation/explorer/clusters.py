@@ -18,6 +18,8 @@ WORKLOADS = {
 }
 QUORUM_WORKLOADS = ("mixed", "mixed-no-device", "quorum-no-device", "leader-no-device")
 """Like `follower`, with requires="quorum" for web, for all services, or for web and db."""
+DETACH_WORKLOAD = "quorum-replicated-no-device"
+"""Like `replicated`, with requires="quorum" for all services. It needs the layout `three`."""
 DB, VIP, WEB = SERVICES = ("service:db", "service:vip", "service:web")
 PRIMARY = "primary:db"
 MOVABLE_ADDRESS = "192.0.2.4"
@@ -36,7 +38,7 @@ def build_config(
     device = '<fencedevice name="pdu" agent="fence_story"/>'
     if workload.endswith("no-device"):
         fence = device = ""
-    web = 'requires="quorum"' if workload in QUORUM_WORKLOADS and not is_toggled else ""
+    web = 'requires="quorum"' if workload in (*QUORUM_WORKLOADS, DETACH_WORKLOAD) and not is_toggled else ""
     others = 'requires="quorum"' if workload.startswith("quorum") else ""
     db = 'requires="quorum"' if workload.startswith("leader") else others
     nodes = "".join(
@@ -45,6 +47,11 @@ def build_config(
     )
     clone = WORKLOADS.get(workload, "")
     server = '<ocf.test.server name="server"/>' if clone else '<ip address="192.0.2.1"/>'
+    if workload == DETACH_WORKLOAD:
+        clone, server = (
+            WORKLOADS["replicated"],
+            '<postgresql-replica name="server" directory="/srv/db" password="long-enough"/>',
+        )
     leader = 'service="db" role="primary"' if clone else 'service="db"'
     movable = f'<ip address="{MOVABLE_ADDRESS}"/>'
     text = f"""<cluster name="story" config_version="{version}">{quorum}<clusternodes>{nodes}</clusternodes>

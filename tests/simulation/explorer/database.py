@@ -16,6 +16,7 @@ class Database:
         self._world = world
         self._last_number = 0
         self._lost: frozenset[str] = frozenset()  # the nodes that missed the last write
+        self._newest_primary = ""
         self.acknowledged = 0  # the last such write; a log that has it has all earlier ones
         self.is_writable = False  # the last write was acknowledged
 
@@ -25,15 +26,20 @@ class Database:
         )
         machine.order = build_order(machine.state, CloneView(machine.state, DB), machine.nodeid)
         machine.branches += (Branch(str(self._draw_number()), len(machine.log)),)
-        self._lost = frozenset()
+        self._lost, self._newest_primary, machine.stalled_source = frozenset(), machine.name, ""
 
     def write(self) -> None:
-        """Append a write on the primary, and acknowledge it if enough synchronous secondaries have received it."""
+        """Append a write on each primary, and acknowledge it if enough synchronous secondaries have received it."""
         machines = self._world.machines.values()
         self.is_writable = False
         for primary in (machine for machine in machines if PRIMARY in machine.active):
             primary.log += (self._draw_number(),)
             linked = self._stream_log(primary)
+            if primary.name != self._newest_primary:
+                assert not _has_enough_secondaries(primary, linked), (
+                    f"S6: {primary.name} acknowledges a write that its successor lacks"
+                )
+                continue
             self._lost = frozenset(machine.name for machine in machines) - {primary.name, *linked}
             if _has_enough_secondaries(primary, linked):
                 self.acknowledged, self.is_writable = primary.log[-1], True
@@ -55,7 +61,8 @@ class Database:
 
     def _build_report(self, machine: ExploredMachine) -> ReplicaReport:
         source, order = self._find_source(machine), machine.order
-        may_rebuild = source is not None and order.may_rebuild and PRIMARY in source.active
+        is_obeyed = machine.stalled_source in ("", order.source)
+        may_rebuild = source is not None and is_obeyed and order.may_rebuild and PRIMARY in source.active
         if may_rebuild and (order.discard == machine.data_id or not _can_follow(machine, source)):
             machine.data_id, machine.log = str(self._draw_number()), source.log
         if not machine.log:
@@ -67,6 +74,7 @@ class Database:
             data_id=machine.data_id,
             history=machine.branches[-BRANCHES_MAX:],
             position=len(machine.log),
+            is_detached=order.must_detach and is_obeyed,
         )
         if PRIMARY not in machine.active:
             return report
@@ -82,7 +90,7 @@ class Database:
         for source in self._world.machines.values():
             are_running = source.copy in source.active and machine.copy in machine.active
             if (
-                source.name == machine.order.source
+                source.name == (machine.stalled_source or machine.order.source)
                 and are_running
                 and self._world.are_connected(machine, source)
             ):

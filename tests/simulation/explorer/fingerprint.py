@@ -37,6 +37,7 @@ def compute_fingerprint(world: ExploredWorld) -> bytes:
         if world.database:
             contained = [set(machine.log) <= set(other.log) for other in machines]
             parts += [world.database.acknowledged in machine.log, contained, machine.order.wait_for]
+            parts.append(machine.stalled_source)
     return sha256(msgpack.encode(parts, order="deterministic")).digest()
 
 
@@ -92,6 +93,7 @@ def _summarize_state(state: ClusterState) -> list:
                 replicas.is_verified,
                 replicas.is_durable,
                 record.primary.node,
+                record.deposed,
                 [copy.node for copy in record.standbys],
             )
             for replicas in state.replicas.values()

@@ -2,7 +2,7 @@
 
 from enum import StrEnum
 
-from tests.simulation.explorer.clusters import list_quorum_services, list_resources
+from tests.simulation.explorer.clusters import DB, PRIMARY, list_quorum_services, list_resources
 
 from standfast.cluster.fencing.fence_race_history import FenceRaceHistories
 from standfast.cluster.state import ClusterState
@@ -48,6 +48,7 @@ class ExploredMachine(Machine):
         trees = {
             service.name: list_resources(config, service.name) for service in config.rm.services
         } | self.trees
+        trees[DB] |= {PRIMARY}
         return self.active.difference(*(trees[name] for name in list_quorum_services(config)))
 
     def set_fault(self, fault: Fault | None) -> None:
@@ -73,4 +74,5 @@ class ExploredMachine(Machine):
         self.trees: dict[str, frozenset[str]] = {}
         self.is_initialized = False  # a new daemon then stops nothing that it has no tree for
         self.order = ReplicaOrder(node=self.name)
+        self.stalled_source = ""  # its receiver stays connected to this node, whatever the order says
         self.set_fault(None)

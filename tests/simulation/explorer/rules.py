@@ -169,6 +169,10 @@ def _check_failover(before: ExploredWorld, step: str, after: ExploredWorld) -> I
     if step.split(maxsplit=1)[0] not in ("power-loss", "isolate") or before.problems:
         return
     machines = after.machines.values()
+    if any(machine.stalled_source for machine in machines):
+        return
+    if after.database and any(m.is_quorate for m in machines) and not after.database.is_writable:
+        yield "V2: the database does not accept writes without fencing"
     for machine in (machine for machine in machines if machine.is_quorate):
         active = set().union(*(other.active for other in machines if after.are_connected(machine, other)))
         for name in sorted(list_quorum_services(machine.disk)):
@@ -302,7 +306,7 @@ def _has_cause(world: ExploredWorld, problem: Problem) -> bool:
     absent = {m.name for m in machines if not m.daemon or not world.are_connected(m, world.console)}
     # The loser of a merge rejoins only after its stops have ended.
     absent |= {m.name for m in machines if m.blocked and m.daemon and m.daemon.session.evicted}
-    has_fault = any(machine.fault for machine in machines)
+    has_fault = any(machine.fault or machine.stalled_source for machine in machines)
     has_failed = bool(verbs & {"crash", "move-by-hand", Fault.STOPS_FAIL, Fault.CANNOT_FORK})
     is_degraded = bool(
         absent or has_fault or not is_serving(world) or not state or state.drained or _is_held(state, DB)

@@ -18,6 +18,7 @@ THEMES = {
     "full-stops": "cluster-stop cluster-start stops-fail repair power-loss daemon-restart confirm-stopped",
     "impairments": "cannot-fork disk-fails repair standby node-stop crash wait",
     "requires": "toggle-requires resource-move isolate reconnect power-loss node-start fence-device-fails",
+    "detach": "daemon-dies receiver-stalls repair isolate reconnect power-loss node-start",
     "all": "",
 }
 """The verbs that each theme combines. Fewer verbs allow a deeper search."""

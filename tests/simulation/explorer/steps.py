@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from tests.simulation.explorer.clusters import (
     DB,
+    DETACH_WORKLOAD,
     PRIMARY,
     QUORUM_WORKLOADS,
     SERVICES,
@@ -56,7 +57,9 @@ def list_repairs(world: ExploredWorld) -> Iterator[str]:
     """Yield a step that ends each present fault."""
     if world.network.sides:
         yield "reconnect"
-    yield from (f"repair {nodeid}" for nodeid, machine in world.machines.items() if machine.fault)
+    yield from (
+        f"repair {n}" for n, machine in world.machines.items() if machine.fault or machine.stalled_source
+    )
     if world.failed_devices:
         yield "repair-devices"
 
@@ -92,6 +95,10 @@ def _list_faults(world: ExploredWorld) -> Iterator[str]:
             yield f"isolate {nodeid}"
         if machine.daemon and not machine.fault:
             yield f"daemon-restart {nodeid}"
+        if machine.daemon and world.workload == DETACH_WORKLOAD:
+            yield f"daemon-dies {nodeid}"
+            if machine.order.source and not machine.stalled_source:
+                yield f"receiver-stalls {nodeid}"
         if machine.daemon and not has_fault:
             yield from (f"{fault} {nodeid}" for fault in Fault)
     if not world.failed_devices:
@@ -194,7 +201,12 @@ def _act_on_node(world: ExploredWorld, verb: str, machine: ExploredMachine) -> N
             world.end_daemon(machine, DepartureReason.PROCESS_DOWN)
             world.settle()
             _start_node(world, machine)
+        case "daemon-dies":
+            world.end_daemon(machine, DepartureReason.PROCESS_DOWN)
+        case "receiver-stalls":
+            machine.stalled_source = machine.order.source
         case "repair":
+            machine.stalled_source = ""
             machine.set_fault(None)
         case "node-start":
             _start_node(world, machine)

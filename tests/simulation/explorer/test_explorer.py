@@ -13,13 +13,13 @@ import pytest
 from msgspec import convert
 from tests.simulation.breakages import Breakage, broken_tree
 from tests.simulation.explorer.__main__ import COMMAND, main
-from tests.simulation.explorer.clusters import LAYOUTS, WORKLOADS
+from tests.simulation.explorer.clusters import DETACH_WORKLOAD, LAYOUTS, PRIMARY, WORKLOADS
 from tests.simulation.explorer.fingerprint import compute_fingerprint
 from tests.simulation.explorer.search import take_step
 from tests.simulation.explorer.steps import list_steps
 from tests.simulation.explorer.world import ExploredWorld
 
-from standfast.cluster.state import OperatorRequest
+from standfast.cluster.state import ExpectedRequest, OperatorRequest
 from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.operations import Operation
 
@@ -39,6 +39,7 @@ SEARCHES = [
     "two quorum-no-device requires 3",
     "two leader-no-device requires 3",
     "three mixed requires 2",
+    "three quorum-replicated-no-device detach 2",
 ]
 LONG_SEARCHES = [
     *(f"two follower {theme} 6" for theme in ("partitions", "freezes", "maintenance", "full-stops")),
@@ -49,6 +50,7 @@ LONG_SEARCHES = [
     "three follower impairments 3",
     *(f"three replicated {theme} 3" for theme in ("maintenance", "full-stops")),
     "qdevice replicated impairments 3",
+    "three quorum-replicated-no-device detach 4",
     "two quorum-no-device all 2",
     "qdevice mixed-no-device requires 4",
 ]
@@ -140,3 +142,12 @@ def test_last_secondary_keeps_running_while_its_primary_cannot_run_agents():
     for step in ("cannot-fork 1", "standby 2"):
         world = take_step(world, step)[0]
     assert world.console.state.service("copy:db@node2").state == "started"
+
+
+def test_lowered_expected_votes_do_not_let_an_isolated_primary_resume():
+    world = take_step(ExploredWorld("three", DETACH_WORKLOAD), "isolate 1")[0]
+    isolated = world.machines[1]
+    world.submit(ExpectedRequest, isolated, votes=1)
+    world.finish_step()
+    assert isolated.copy in isolated.active
+    assert PRIMARY not in isolated.active

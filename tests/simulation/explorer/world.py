@@ -50,8 +50,8 @@ class ExploredWorld(StoryWorld):
             node.nodeid: ExploredMachine(node.nodeid, self.cluster) for node in self.cluster.nodes
         }
         self.agents = ResourceAgents(self)
-        self.database = Database(self) if workload == "replicated" else None
-        self.leader = PRIMARY if WORKLOADS.get(workload) else DB
+        self.database = Database(self) if "replicated" in workload else None
+        self.leader = PRIMARY if self.database or WORKLOADS.get(workload) else DB
         self.has_fence_device = bool(self.cluster.nodes[0].methods)
         self.fencing_by_hand = True
         self.failed_devices: set[str] = set()  # "fence", "quorum"
@@ -147,7 +147,7 @@ class ExploredWorld(StoryWorld):
 
     def locate_services(self) -> dict[str, ExploredMachine | None]:
         """Return where the leader, vip and web really run, judging by the resource that each has in all versions."""
-        machines = self.machines.values()
+        machines = sorted(self.machines.values(), key=lambda machine: not machine.daemon)
         resources = {name: min(list_resources(self.cluster, name)) for name in (self.leader, VIP, WEB)}
         return {name: next((m for m in machines if own in m.active), None) for name, own in resources.items()}
 
@@ -167,6 +167,7 @@ class ExploredWorld(StoryWorld):
         if machine.daemon.session.quorate is False or machine.daemon.session.evicted:
             self.inquorate.add(machine.nodeid)
         if name in (PRIMARY, machine.copy):
+            machine.stalled_source = ""
             machine.order = ReplicaOrder(node=machine.name)
 
     def settle(self) -> None:
