@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from standfast.alerting.problem_builder import add_effects, format_names
 from standfast.alerting.service_problems import NodeEffect
 from standfast.wire.control.fencing import FenceReport, Proof
-from standfast.wire.control.protocol import NodeStatus, Status
+from standfast.wire.control.protocol import NodeState, NodeStatus, Status
 from standfast.wire.health import (
     FencingPhase,
     FencingProgress,
@@ -152,6 +152,10 @@ def _describe_lost_quorum(status: Status, absent: Sequence[NodeStatus]) -> Probl
     count = f" ({votes.total_votes} of {votes.quorum} required votes)" if votes else ""
     names = tuple(node.name for node in absent)
     cause = f"{format_names(names)} {'is' if len(names) == 1 else 'are'} unreachable" if names else ""
+    if not names:
+        dead = (node for node in status.nodes if node.online and node.membership.state is NodeState.DEAD)
+        names = tuple(node.name for node in dead if not node.local)
+        cause = f"the daemon is not running on {format_names(names)}" if names else ""
     warnings = [(node.name, one) for node in status.nodes for one in node.warning_fields]
     cause = "; ".join(f"{node}: {one.problem}" for node, one in warnings) or cause
     remedies = "; ".join(one.remedy for _, one in warnings if one.remedy)

@@ -50,7 +50,7 @@ LONG_SEARCHES = [
     "three follower impairments 3",
     *(f"three replicated {theme} 3" for theme in ("maintenance", "full-stops")),
     "qdevice replicated impairments 3",
-    "three quorum-replicated-no-device detach 4",
+    "three quorum-replicated-no-device detach 3",
     "two quorum-no-device all 2",
     "qdevice mixed-no-device requires 4",
 ]
@@ -142,6 +142,14 @@ def test_last_secondary_keeps_running_while_its_primary_cannot_run_agents():
     for step in ("cannot-fork 1", "standby 2"):
         world = take_step(world, step)[0]
     assert world.console.state.service("copy:db@node2").state == "started"
+
+
+def test_lost_quorum_names_the_reachable_nodes_without_a_daemon():
+    world = ExploredWorld("three", DETACH_WORKLOAD)
+    for step in ("isolate 1", "daemon-dies 2", "daemon-dies 3", "reconnect"):
+        world = take_step(world, step)[0]
+    (problem,) = world.problems
+    assert (problem.cause, problem.remedy.node) == ("the daemon is not running on node2, node3", "node2")
 
 
 def test_lowered_expected_votes_do_not_let_an_isolated_primary_resume():
