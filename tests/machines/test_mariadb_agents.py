@@ -147,6 +147,7 @@ def test_mariadb_loses_no_write_to_a_lock_or_to_a_shutdown_without_replication()
         cluster.run(third, "mariadb -e 'KILL USER root' || true")
         cluster.start(second)
         assert cluster.wait_for(client.insert_row, "a write") == second
+        cluster.run(first, "mariadb -e 'START SLAVE'")  # the agent does not restart a stopped SQL thread
         client.write_and_verify(NODES)
 
 
