@@ -62,7 +62,7 @@ def attempt_login(instance: Instance, limit_s: float) -> Login:
                 piece = peer.recv(REPLY_BYTES_MAX - len(reply))
             except TimeoutError:
                 # Only a new process proves that the postmaster still works.
-                if any(at_s >= began_s - POLL_S for at_s in _map_waiting_logins(server).values()):
+                if any(at_s >= began_s - POLL_S for at_s in map_waiting_logins(server).values()):
                     return Login(LoginOutcome.LOCKED)
                 continue
             reply += piece
@@ -96,12 +96,12 @@ def parse_login_reply(reply: bytes) -> Login | None:
 def end_abandoned_logins(instance: Instance) -> None:
     """Terminate the agents' logins that still wait for a lock after their timeout. They would use up the connections."""
     server, now_s = instance.find_postmaster(), time.clock_gettime(time.CLOCK_BOOTTIME)
-    for pid, at_s in _map_waiting_logins(server).items() if server else ():
+    for pid, at_s in map_waiting_logins(server).items() if server else ():
         if now_s - at_s > QUERY_S_MAX + 1:
             terminate_child(instance, pid)
 
 
-def _map_waiting_logins(server: Postmaster) -> dict[int, float]:
+def map_waiting_logins(server: Postmaster) -> dict[int, float]:
     """Return the start of each agent's login that waits for a lock, by PID, in seconds since the boot."""
     ticks = {pid: read_start_time(pid) for pid in list_children(server.pid, _WAITING_TITLE)}
     return {pid: int(start) / os.sysconf("SC_CLK_TCK") for pid, start in ticks.items() if start}

@@ -130,6 +130,7 @@ class StandbyView(Struct):
     replayed: int = 0
     timeline: int = 0
     position: int = 0  # the greater of replayed and received, on `timeline`
+    is_locked: bool = False  # no login completes, so this was read from its files
 
     @property
     def is_end_known(self) -> bool:

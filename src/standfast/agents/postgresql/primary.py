@@ -11,6 +11,7 @@ from typing import TextIO
 from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s
 from standfast.agents.postgresql import archive, settings, slots, sql
 from standfast.agents.postgresql.instance import Instance, is_recent, read_text, update_file
+from standfast.agents.postgresql.locked_standby import inspect_standby
 from standfast.agents.postgresql.lowered_limits import apply_lowered_limits
 from standfast.agents.postgresql.observation import (
     BUNDLE,
@@ -19,7 +20,6 @@ from standfast.agents.postgresql.observation import (
     StandbyView,
     locate_history_file,
     observe_primary,
-    observe_standby,
     read_history,
     read_newest_history,
 )
@@ -62,11 +62,15 @@ def promote(instance: Instance, out: TextIO) -> None:
     ):
         raise OperationError(Exit.GENERIC, f"{instance.data} is not an intact copy of the cluster's database")
     if was_standby := instance.is_standby():
-        _prepare_timeline(instance, finish_replay(instance, out), out)
+        view = finish_replay(instance, out)
+        _prepare_timeline(instance, view, out)
         state.source = ""
         _reset_checkpoint(instance)
         _apply_standby_names(instance)
-        _request_promotion(instance)
+        if view.is_locked:  # until it has reloaded, the setting from its start blocks every commit
+            instance.run((instance.find_program("pg_ctl"), "promote", "--no-wait", "-D", str(instance.data)))
+        else:
+            _request_promotion(instance)
         state.loaded_standby_names = state.standby_names
         instance.save_state()
     _await_end_of_recovery(instance, out)
@@ -113,7 +117,7 @@ def _prepare_timeline(instance: Instance, replayed: StandbyView, out: TextIO) ->
     """Make the next timeline a child of the one that the standby has replayed, with an origin of its own."""
 
     def read_final_timeline() -> int:
-        if not (view := observe_standby(instance)).is_end_known:
+        if not (view := inspect_standby(instance)).is_end_known:
             raise OperationError(Exit.GENERIC, "the server has not finished its recovery")
         return view.timeline
 

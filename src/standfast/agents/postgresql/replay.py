@@ -10,9 +10,9 @@ from typing import TextIO
 from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s
 from standfast.agents.postgresql import processes, settings, sql
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance
+from standfast.agents.postgresql.locked_standby import inspect_standby
 from standfast.agents.postgresql.observation import (
     StandbyView,
-    observe_standby,
     read_history,
     read_newest_history,
 )
@@ -91,7 +91,7 @@ def finish_replay(instance: Instance, out: TextIO) -> StandbyView:
     watch = PromotionWatch(instance, out)
     for _ in poll(time_left_s(instance.env), POLL_S):
         watch.check_progress()
-        view = retry_generic_errors(lambda: observe_standby(instance), ANSWER_S_MAX, POLL_S)
+        view = retry_generic_errors(lambda: inspect_standby(instance), ANSWER_S_MAX, POLL_S)
         if view.is_paused and _has_insufficient_settings(instance):
             _restart_standby(instance, out)
             continue

@@ -6,11 +6,11 @@ from typing import TextIO
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import processes, replay, restore_filter, settings, slots, sql, stopped_wal
 from standfast.agents.postgresql.instance import Instance, Postmaster, is_recent, read_text, update_file
+from standfast.agents.postgresql.locked_standby import inspect_standby
 from standfast.agents.postgresql.observation import (
     StandbyView,
     fetch_updates,
     observe_source,
-    observe_standby,
     read_history,
     read_newest_history,
     read_source_history,
@@ -138,7 +138,7 @@ def _converge_stopped(instance: Instance, out: TextIO) -> ReplicaReport:
 
 def _has_replayed_own_wal(instance: Instance) -> bool:
     server = instance.find_postmaster()
-    return server is not None and server.status == "ready" and observe_standby(instance).is_end_known
+    return server is not None and server.status == "ready" and inspect_standby(instance).is_end_known
 
 
 def _converge_starting(instance: Instance, server: Postmaster, out: TextIO) -> ReplicaReport:
@@ -175,7 +175,7 @@ def _detach(instance: Instance) -> StandbyView:
     views: list[StandbyView] = []
 
     def has_detached() -> bool:
-        views.append(view := observe_standby(instance))
+        views.append(view := inspect_standby(instance))
         if view.receiver_pid and not view.conninfo:
             processes.terminate_child(instance, view.receiver_pid)
         return not (view.receiver_pid or view.conninfo)
@@ -187,7 +187,7 @@ def _detach(instance: Instance) -> StandbyView:
 def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
     order, state = instance.order, instance.state
     needs_detach = state.source != order.source or (order.must_detach and not order.source)
-    view = _detach(instance) if needs_detach else observe_standby(instance)
+    view = _detach(instance) if needs_detach else inspect_standby(instance)
     if needs_detach and view.receiver_pid and order.requires_quorum:
         # After a new source is set, this receiver could be taken for one that connects to it.
         return _report_recovery(instance, "its WAL receiver has not exited yet")
