@@ -12,6 +12,7 @@ from standfast.devtools.simulation.chronicle import ReplicaPromoted
 from standfast.devtools.simulation.faults.fault import (
     Crash,
     Cut,
+    EraseDisk,
     Freeze,
     KillAllDaemons,
     KillDaemon,
@@ -83,6 +84,13 @@ def test_deposed_primary_does_not_take_the_vacant_role():
     world = build_world((0, KillDaemon(1, 26_000)), (25_000, Crash(2, 20_000)), nosync=("node3",))
     assert run_world(world).violations == ()
     assert list_promoted_nodes(world) == [1, 2, 2]
+
+
+def test_deposed_primary_is_not_adopted_beside_a_node_that_has_lost_its_store():
+    erasure = EraseDisk(3, 500, data=False, records=True)
+    world = build_world((0, KillDaemon(1, 30_000)), (27_000, erasure), (27_000, Crash(2, 20_000)))
+    assert run_world(world).violations == ()
+    assert 1 not in list_promoted_nodes(world)[1:]
 
 
 def test_primary_without_synchronous_standbys_is_awaited_and_keeps_running():

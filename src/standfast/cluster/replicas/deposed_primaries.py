@@ -31,6 +31,13 @@ def is_deposed(state: ClusterState, name: ServiceName, node: str | None) -> bool
     return replicas is not None and replicas.record is not None and node in replicas.record.deposed
 
 
+def may_be_deposed(state: ClusterState, view: CloneView) -> bool:
+    """Return True if the role's owner is deposed, or if only an unverified record from a disk says that it is not."""
+    replicas = state.replicas[view.name]
+    is_uncertain = replicas.record is not None and not replicas.is_verified and replicas.version is None
+    return is_deposed(state, view.name, view.owner) or (is_uncertain and view.requires_quorum)
+
+
 def reject_deposed_roles(state: ClusterState, inventory: Inventory, sender: NodeId) -> Inventory:
     """Return an inventory in which each primary that may have been replaced awaits its stop instead of running.
 

@@ -15,7 +15,7 @@ from standfast.cluster.replicas.conditions import (
     select_slot_holders,
 )
 from standfast.cluster.replicas.cut_off import elect_after_cut_off, is_primary_cut_off, list_successors
-from standfast.cluster.replicas.deposed_primaries import is_deposed
+from standfast.cluster.replicas.deposed_primaries import may_be_deposed
 from standfast.cluster.replicas.promotion_rule import (
     Election,
     elect_by_comparison,
@@ -87,7 +87,7 @@ def _cancel_unrecorded_promotion(state: ClusterState, view: CloneView) -> Cluste
     """End a promotion or a deposed primary's role, because a joining node has brought a different record."""
     replicas = state.replicas[view.name]
     is_recorded = replicas.is_verified and replicas.record and replicas.record.primary.node == view.owner
-    is_outdated = view.is_promoted and state.maintenance is None and is_deposed(state, view.name, view.owner)
+    is_outdated = view.is_promoted and state.maintenance is None and may_be_deposed(state, view)
     if view.role is None or not (view.is_promoting or is_outdated) or is_recorded:
         return state
     return begin_demotion(state, view.role, Goal.RELOCATE, ReasonCode.REPLICA_NOT_IN_SYNC())
@@ -122,7 +122,7 @@ def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
         record = record_changes.record_promotion(record, owner, reports, view.settings)
         record = record_changes.add_to_history(record, reports[owner], state.wall_s, is_forced=is_forced)
         return store_record(state, view.name, record, overrides=not replicas.is_verified)
-    is_serving = view.is_promoted and owner in view.running and not is_deposed(state, view.name, owner)
+    is_serving = view.is_promoted and owner in view.running and not may_be_deposed(state, view)
     if (
         owner is not None
         and is_serving
