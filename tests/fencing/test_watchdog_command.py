@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from tests.fencing.test_self_fencing_cluster import Cluster
+from tests.support.lab_logs import report_lab_logs
 from tests.support.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction
@@ -49,14 +50,11 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         options = LabOptions(
             directory=paths.directory, config=tmp_path / "cluster.conf", daemon=daemon, watchdogs=True
         )
-        with Lab.up(options) as lab:
+        with Lab.up(options) as lab, report_lab_logs(paths.directory):
             made = Cluster(lab)
-            try:
-                await_members(made)
-                made.run("clusvcadm -e web -m vapp1")
-                yield made
-            finally:
-                print(paths.log("all").read_text())
+            await_members(made)
+            made.run("clusvcadm -e web -m vapp1")
+            yield made
 
 
 def test_watchdogs_are_armed_on_all_nodes_or_none(cluster: Cluster) -> None:

@@ -3,6 +3,8 @@
 import asyncio
 from collections.abc import Iterator
 
+from msgspec.structs import replace
+
 from standfast.cluster.fencing.fence_lease import LeaseNegotiator, is_fencing_under_way
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import EntryDelivered, Event, WatchdogArmed
@@ -17,6 +19,7 @@ from standfast.conf.model import Cluster
 from standfast.errors import RefusedError
 from standfast.fencing.keepalive_rule import (
     Enforce,
+    Lease,
     WatcherState,
     is_reset_imminent,
     may_send_keepalive,
@@ -182,7 +185,8 @@ class SelfFencingSubsystem:
         loop.add_reader(client.socket, self._receive_state, client)
         try:
             while not self._can_release(order := self._leases.build_order(self._runtime.get_participant())):
-                client.send(order)
+                # A lease from before its start could arm a watcher after this daemon has died.
+                client.send(order if self._state.checked_ms else replace(order, lease=Lease()))
                 await asyncio.sleep(CHECK_S)
         finally:
             loop.remove_reader(client.socket)
