@@ -9,30 +9,21 @@ from tests.manual.pages import DOCS, read_page
 from standfast.devtools.manual.markdown import fill_regions
 
 _FAILOVER, _OPERATIONS = "Failover and stalls", "Beside Pacemaker"
+_POSTGRESQL, _ADDRESS = "PostgreSQL beside Patroni", "A virtual IP beside keepalived"
 _TABLES = {
     "failover-figures": _FAILOVER,
     "operation-figures": _OPERATIONS,
-    "postgresql-figures": "PostgreSQL beside Patroni",
+    "postgresql-figures": _POSTGRESQL,
     "lock-figures": "Locks beside etcd",
 }
 # For each row of the README: the heading of its source table, the start of its row there, and its own label.
 _HEADLINES = (
-    (_FAILOVER, "two nodes:", "Failover on two nodes after a power loss, with an instant fence device"),
-    (
-        _FAILOVER,
-        "with the power probe",
-        "The same with the experimental [power probe](docs/operate/fencing.md#the-power-probe)",
-    ),
-    (
-        _FAILOVER,
-        "with the probe, if each device request takes 0.3 s",
-        "With the probe, if each request to the device takes 0.3 s",
-    ),
-    (
-        _OPERATIONS,
-        "downtime of a killed web server, with checks every 10 s",
-        "Downtime of a killed web server, with checks every 10 s",
-    ),
+    (_FAILOVER, "two nodes:", "A web server after a power loss, with a fence device"),
+    (_OPERATIONS, "downtime of a killed web server", "A killed web server, with checks every 10 s"),
+    (_POSTGRESQL, "switchover", "A PostgreSQL switchover"),
+    (_POSTGRESQL, "the primary's node", "PostgreSQL after a power loss; only Standfast has a fence device"),
+    (_ADDRESS, "from a power loss", "A virtual IP after a power loss; only Standfast has a fence device"),
+    (_POSTGRESQL, "resident memory", "Memory per node"),
     (_OPERATIONS, "`crm_mon -1`", "Showing the status with `crm_mon -1` or `clustat`"),
     (_OPERATIONS, "a small change", "Activating a small change"),
 )
@@ -52,9 +43,10 @@ def _copy_table(heading: str) -> Iterator[str]:
 
 
 def _render_headlines() -> Iterator[str]:
-    rows = ["| | Pacemaker | Standfast |", "|---|---|---|"]
+    rows = ["| Outage or cost | Peer | Its result | Standfast |", "|---|---|---|---|"]
     for heading, start, label in _HEADLINES:
-        cells = re.search(rf"(?m)^\| {re.escape(start)}[^|]*(\|[^|]+\|[^|]+\|)", next(_copy_table(heading)))
+        table = next(_copy_table(heading))
+        cells = re.search(rf"(?m)^\| {re.escape(start)}[^|]*(\|[^|]+\|[^|]+\|)", table)
         assert cells, f'benchmarks.md has no row "{start}" under "{heading}"'
-        rows.append(f"| {label} {cells[1]}")
+        rows.append(f"| {label} |{table.split('|')[2]}{cells[1]}")
     yield "\n".join(rows)
