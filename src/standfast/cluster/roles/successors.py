@@ -40,6 +40,9 @@ def update_successors(before: ClusterState, state: ClusterState) -> ClusterState
             ):
                 state = _move_elected_score(state, role)
         elif role.successors:
+            if role.state is ServiceState.STOPPED and old.intent is not None and role.intent is None:
+                # The time for an election begins now. The report of a slow demotion has the time of its beginning.
+                role = replace(role, transition_s=state.wall_s)
             state = _apply_acceptances(state, _apply_results(state, role, checks[role.name]))
         elif (
             old.state is ServiceState.STARTED and role.owner is not None and _is_planned_demotion(state, role)

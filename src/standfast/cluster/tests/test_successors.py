@@ -5,7 +5,7 @@ import pytest
 from standfast.cluster.participant_events import AttributeSubmitted, CheckFailed
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_daemon_restarts import Cluster
-from standfast.cluster.tests.test_planned_switchover import report, start_cluster, write_clone
+from standfast.cluster.tests.test_planned_switchover import build_status, report, start_cluster, write_clone
 from standfast.wire.accepted_loss import ACCEPTANCE_S_MAX, build_acceptance
 
 CAUSES = {
@@ -143,3 +143,11 @@ def test_restart_of_all_daemons_promotes_no_stale_copy(is_checked):
     assert cluster.placed == {}
     cluster.tell("undrain 1 by=1")
     assert cluster.placed == {"primary:db": 1}
+
+
+def test_slow_demotion_does_not_shorten_the_time_for_the_election():
+    cluster = start_replicating((2,), agent="mariadb")
+    cluster.write(2, "master-db", None)
+    cluster.tell("drain 2 by=1", "time 100000")
+    report_checks(cluster, passing={1, 3})
+    assert [build_status(cluster, after_s).clones[0].under_way for after_s in (30, 100)] == [True, False]
