@@ -90,7 +90,10 @@ class Operator:
         write = f"| dd of={path} conv=notrunc"
         defect = Defect(rf"printf '\{Fault.CRASH:o}' {write}", rf"printf '\{Fault.NONE:o}' {write}")
         self._break(defect, self._target)
-        return self.move()._replace(must_succeed=False, may_fail_late=True, list_detours=self._list_detours)
+        command = self.move()
+        if len(self._lab.nodes) == 2:  # --wait has its own check for a service that returns
+            command = command._replace(arguments=f"{command.arguments} --wait")
+        return command._replace(must_succeed=False, may_fail_late=True, list_detours=self._list_detours)
 
     def _list_detours(self) -> list[str]:
         nodes = locate_subject(self._lab, self._subject)

@@ -13,7 +13,12 @@ from standfast.command_line.operation_plan import render_moves
 from standfast.ids import ServiceName
 from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.operations.daemon_client import DaemonRequestSender
-from standfast.operations.services.control import ControlPlan, ControlResult, ControlServices
+from standfast.operations.services.control import (
+    ControlPlan,
+    ControlResult,
+    ControlServices,
+    list_undone_moves,
+)
 from standfast.operations.services.service_operation import describe_failure, is_success
 from standfast.text import replace_unprintable
 from standfast.wire.management.bulk import BulkOutput, StepOutcome, StepState
@@ -77,6 +82,7 @@ def run_bulk_operation(
         list_moves=lambda plan: plan.moves,
         show_result=_show_result,
         list_affected=list_affected_services,
+        list_setbacks=list_undone_moves,
         ask=ask,
     )
 

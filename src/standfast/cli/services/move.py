@@ -40,6 +40,7 @@ from standfast.operations.services.control import (
     ControlServices,
     Step,
     find_preferred_targets,
+    list_undone_moves,
 )
 from standfast.operations.services.move_advice import advise_on_refused_move, explain_missed_target
 from standfast.operations.services.selection import find_unfreeze_command, require_services, select_services
@@ -109,6 +110,7 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
         show_plan=partial(_show_plan, ask),
         show_result=partial(_show_result, ask),
         list_affected=list_affected_services,
+        list_setbacks=list_undone_moves,
         list_moves=lambda plan: plan.moves,
         ask=ask,
         reporter=None if args.is_for_terminal else ProgressPrinter(args.command_name, args.err),

@@ -1,6 +1,6 @@
 """The path of every service and node command: plan, show the plan, confirm, execute, show the result, wait."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import TypeVar
 
@@ -82,6 +82,7 @@ def run_operation(
     confirm: Callable[[Invocation, Plan], None] | None = None,
     list_affected: Callable[[Plan], Collection[str]] | None = None,
     list_moves: Callable[[Plan], Sequence[Move]] = lambda _: (),
+    list_setbacks: Callable[[Plan, Result, Mapping[str, str]], Sequence[str]] = lambda *_: (),
     ask: DaemonRequestSender | None = None,
     reporter: Reporter | None = None,
 ) -> int:
@@ -89,7 +90,7 @@ def run_operation(
 
     `show_plan` returns the exit status of a dry run. `confirm` raises StandfastError if the user does not agree.
     --wait waits for the services that `list_affected` returns. On a terminal, such a command also awaits the starts
-    among `list_moves`, without effect on the exit status.
+    among `list_moves`, without effect on the exit status. `list_setbacks` gets the services' nodes after the wait.
     """
     context = Context(
         ask=ask or make_daemon_client(args.environ),
@@ -119,6 +120,8 @@ def run_operation(
     if status or list_affected is None or not (args.wait or starting):
         return status
     outcome = wait_until_settled(args, list_affected(plan) if args.wait else starting, ask=context.ask)
+    if setbacks := list_setbacks(plan, result, outcome.running):
+        outcome = replace(outcome, healthy=False, problems=(*outcome.problems, *setbacks))
     print_wait_outcome(args, outcome)
     return outcome.exit_status if args.wait else 0
 

@@ -1,6 +1,6 @@
 """Enables, disables, restarts, repairs, cleans up, freezes, unfreezes or moves any number of services, one at a time."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from time import time
 
 from msgspec import Struct
@@ -283,6 +283,22 @@ def find_preferred_targets(
     }
 
 
+def list_undone_moves(plan: ControlPlan, result: ControlResult, owners: Mapping[str, str]) -> list[str]:
+    """Return a message for each moved service that has since returned to its original node."""
+    sources = {move.service: move.source for move in plan.moves if move.source}
+    return [
+        _describe_recovery(step.service, answer.owner, owner)
+        for step, answer in zip(plan.steps, result.answers, strict=False)
+        if step.request.operation is Operation.RELOCATE and not isinstance(answer, Failure) and answer.owner
+        if (owner := owners.get(step.service)) and owner == sources.get(step.service) != answer.owner
+    ]
+
+
+def _describe_recovery(service: ServiceName, target: str | None, owner: str | None) -> str:
+    name = shorten_service_name(service)
+    return f"{name} did not stay on {target}, and runs on {owner} instead; see: standfast why {name}"
+
+
 def _await_election(context: Context, clone: ServiceName) -> ServiceOperationResult | None:
     """Wait while the agents elect a primary, and return a failure if the clone is left without one."""
     role = make_primary_name(clone)
@@ -306,8 +322,7 @@ def _correct_owner(
     if owner in (None, answer.owner) or get_instance_kind(before.name) is not InstanceKind.SERVICE:
         return answer
     is_back = step.request.operation is Operation.RELOCATE and owner == before.owner
-    name = shorten_service_name(before.name)
-    text = f"{name} did not stay on {answer.owner}, and runs on {owner} instead; see: standfast why {name}"
+    text = _describe_recovery(before.name, answer.owner, owner)
     return replace(answer, code=Code.RELOCATE_FAILED if is_back else answer.code, owner=owner, text=text)
 
 
