@@ -78,7 +78,7 @@ def main(argv: Sequence[str]) -> int:
                     directory=Path(directory) / "lab",
                     nodes=2,
                     isolated=not options.no_namespaces,
-                    start_daemons=not options.rhcs,
+                    start_daemons=False,
                     corosync=options.engine == "corosync",
                 )
                 with Lab.up(wanted, narrator.progress) as lab, save_logs_on_failure(wanted.directory):

@@ -1,6 +1,8 @@
 """The default demonstration: create a service, find a doomed failover, lose a node, and read the incident."""
 
+import re
 import time
+from collections.abc import Sequence
 
 from standfast.devtools.demos.demo_output import (
     COMMAND_S_MAX,
@@ -11,14 +13,15 @@ from standfast.devtools.demos.demo_output import (
 )
 from standfast.errors import StandfastError
 from standfast.lab.address_ownership import Verdict, check_single_owner
+from standfast.lab.client_protocol import DaemonAction
 from standfast.lab.cluster import Lab, Node
 from standfast.lab.prober_control import ProberSession
 
 
 def run_failover_demo(narrator: Narrator, lab: Lab) -> None:
-    """Run the demonstration in a lab of two running nodes. Raises StandfastError if a claim does not hold."""
+    """Run the demonstration in a lab of two stopped nodes. Raises StandfastError if a claim does not hold."""
     owner, peer = lab.node("vapp1"), lab.node("vapp2")
-    owner.run(("standfast", "wait"), timeout_s=COMMAND_S_MAX, check=True)
+    _start_cluster(lab, (owner, peer))
     narrator.print_heading("Create a service: a web server with a virtual IP")
     narrator.run_on_terminal(
         owner,
@@ -34,6 +37,15 @@ def run_failover_demo(narrator: Narrator, lab: Lab) -> None:
     narrator.run_on_terminal(peer, "standfast", "status", expect=None)
     narrator.run_on_terminal(peer, "standfast", "why", "web")
     narrator.run_on_terminal(peer, "standfast", "report")
+
+
+def _start_cluster(lab: Lab, nodes: Sequence[Node]) -> None:
+    """Start the daemons with the default timers, in place of the lab's short ones."""
+    for node in nodes:
+        path = lab.place.cluster_conf(node.name)
+        path.write_text(re.sub(r" *<totem .*\n", "", path.read_text()))
+        lab.operate_daemon(node.name, DaemonAction.START)
+    nodes[0].run(("standfast", "wait"), timeout_s=COMMAND_S_MAX, check=True)
 
 
 def _find_doomed_failover(narrator: Narrator, owner: Node, peer: Node, script: str) -> None:
