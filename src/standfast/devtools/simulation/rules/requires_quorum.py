@@ -116,12 +116,13 @@ def check_failover_without_fencing(history: Sequence[Step]) -> Verdict:
 
 
 class _Contact:
-    """Tracks since when each machine has had a responsive daemon and all its links."""
+    """Tracks since when each machine has had a responsive daemon and all its links, outside maintenance mode."""
 
     def __init__(self) -> None:
         self._up: set[NodeId] = set()
         self._suspended: set[NodeId] = set()
         self._cut: set[NodeId] = set()
+        self._in_maintenance: set[NodeId] = set()
         self._since_ms: dict[NodeId, int] = {}
 
     def measure_ms(self, first: NodeId, second: NodeId, now_ms: int) -> int:
@@ -133,14 +134,16 @@ class _Contact:
                 self._up.add(step.nodeid)
             case steps.DaemonDown():
                 self._up.discard(step.nodeid)
+                self._in_maintenance.discard(step.nodeid)
             case steps.MachineSuspended():
                 self._suspended.add(step.nodeid)
             case steps.MachineResumed() | steps.PowerOff():
                 self._suspended.discard(step.nodeid)
             case steps.LinksChanged():
                 self._cut = {nodeid for link in step.cuts for nodeid in link}
+            case steps.ManagementSwitched(scope=None):
+                (self._in_maintenance.add if step.is_suspended else self._in_maintenance.discard)(step.nodeid)
             case _:
                 return
-        self._since_ms = {
-            n: self._since_ms.get(n, step.at_ms) for n in self._up - self._suspended - self._cut
-        }
+        connected = self._up - self._suspended - self._cut - self._in_maintenance
+        self._since_ms = {n: self._since_ms.get(n, step.at_ms) for n in connected}
