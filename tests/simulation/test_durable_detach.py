@@ -7,21 +7,27 @@ from standfast.cluster.entry import Request
 from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.forecast.failure_forecast import forecast_node_failure
 from standfast.cluster.replicas.replica_set import ReplicaRequest
+from standfast.conf.instances import make_copy_name
 from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.devtools.simulation.chronicle import ReplicaPromoted
 from standfast.devtools.simulation.faults.fault import (
+    Ask,
+    AskOverride,
     Crash,
     Cut,
     EraseDisk,
     Freeze,
     KillAllDaemons,
     KillDaemon,
+    Maintain,
     PowerCut,
 )
+from standfast.devtools.simulation.maintenance import stop_by_hand, switch_over_by_hand
 from standfast.devtools.simulation.run import run_world
 from standfast.devtools.simulation.scenario import Scenario, Scheduled
 from standfast.devtools.simulation.world import World
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
+from standfast.wire.operations import Operation
 
 FAULT_MS = 20_000
 LATE = 40_000
@@ -91,6 +97,77 @@ def test_deposed_primary_is_not_adopted_beside_a_node_that_has_lost_its_store():
     world = build_world((0, KillDaemon(1, 30_000)), (27_000, erasure), (27_000, Crash(2, 20_000)))
     assert run_world(world).violations == ()
     assert 1 not in list_promoted_nodes(world)[1:]
+
+
+def erase_store(world, ms, nodeid):
+    def erase():
+        world.agents.database.erase(world.machines[nodeid], data=False, records=True)
+        world.machines[nodeid].place.decisions.unlink()
+
+    world.time.call_at(FAULT_MS + ms, erase)
+
+
+def test_deposed_primary_is_not_adopted_if_no_member_has_a_record():
+    erasure = EraseDisk(3, 500, data=False, records=True)
+    world = build_world((0, KillDaemon(1, 30_000)), (27_000, erasure), (27_000, Crash(2, 20_000)))
+    erase_store(world, 27_000, 1)
+    assert run_world(world).violations == ()
+
+
+def test_primary_without_a_record_is_adopted_if_all_copies_are_present():
+    world = build_world((0, KillAllDaemons((500, 500, 500))))
+    for nodeid in world.machines:
+        erase_store(world, 100, nodeid)
+    assert run_and_sample(world).service("primary:s0").owner == 1
+    assert list_promoted_nodes(world) == [1]
+
+
+def build_manual_switchover(*schedule):
+    """Return a world in which an operator promotes node 3 after 2 s."""
+    world = build_world(*schedule)
+    world.time.call_at(FAULT_MS + 2_000, lambda: switch_over_by_hand(world, CLONE, world.machines[3]))
+    return world
+
+
+@pytest.mark.parametrize(
+    ("suspend", "resume"),
+    [
+        (Maintain(2, is_on=True), Maintain(2, is_on=False)),
+        (Ask(2, Operation.FREEZE, 0, None), Ask(2, Operation.UNFREEZE, 0, None)),
+    ],
+    ids=["maintenance", "freeze"],
+)
+def test_manual_switchover_to_a_lost_node_is_not_overridden(suspend, resume):
+    loss = (3_000, KillDaemon(3, LATE))
+    world = build_manual_switchover((0, suspend), loss, (30_000, resume), (48_000, resume))
+    state = run_and_sample(world)
+    assert list_promoted_nodes(world) == [1, 3]
+    assert "standfast fence confirm node3" in str(state.outcomes[-1].text)
+
+
+@pytest.mark.parametrize("lost", [1, 3], ids=["old primary", "new primary"])
+def test_manual_switchover_with_a_lost_node_needs_its_fencing(lost):
+    on, off = Maintain(2, is_on=True), Maintain(2, is_on=False)
+    schedule = (0, on), (3_000, Crash(lost, LATE)), (12_000, off), (15_000, AskOverride(2)), (18_000, off)
+    state = run_and_sample(build_manual_switchover(*schedule))
+    assert any(f"standfast fence confirm node{lost}" in str(one.text) for one in state.outcomes)
+    assert (state.maintenance, state.service("primary:s0").state) == (None, "started")
+
+
+def test_recorded_primary_that_is_lost_during_maintenance_needs_no_fencing():
+    on, off = Maintain(2, is_on=True), Maintain(2, is_on=False)
+    world = build_world((0, on), (2_000, Cut((1,), LATE)), (12_000, off))
+    assert run_and_sample(world).service("primary:s0").owner in (2, 3)
+
+
+def test_deposed_primary_that_returns_during_maintenance_must_be_stopped():
+    on, off = Maintain(2, is_on=True), Maintain(2, is_on=False)
+    world = build_world((0, KillDaemon(1, 30_000)), (27_000, on), (42_000, off), (45_000, off))
+    world.time.call_at(FAULT_MS + 44_000, lambda: stop_by_hand(world, make_copy_name(CLONE, "node1")))
+    state = run_and_sample(world, 49_000)
+    assert "stop that copy" in str(state.outcomes[-2].text)
+    assert (state.maintenance, state.service("service:s1").may_run_on) == (None, (2,))
+    assert list_promoted_nodes(world) == [1, 2]
 
 
 def test_primary_without_synchronous_standbys_is_awaited_and_keeps_running():

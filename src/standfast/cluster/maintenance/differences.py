@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.fencing.offline_nodes import is_exempt_from_fencing, list_pending_victims
 from standfast.cluster.maintenance.freeze_requests import has_roles_or_fences
-from standfast.cluster.replicas.deposed_primaries import is_deposed
+from standfast.cluster.replicas.deposed_primaries import describe_absent_rival, is_deposed
 from standfast.cluster.state import ClusterState, digest_document
 from standfast.conf.fencing.fence_agent_quirks import agent_name
 from standfast.conf.fencing.fence_effects import FABRIC_AGENTS
@@ -63,6 +63,8 @@ class SurveyComparison:
             for name in () if member.survey is None else member.survey.unanswered:
                 if member.nodeid not in promoted[get_configured_name(name)]:
                     self._report_unknown_role(get_configured_name(name), member.nodeid)
+        for role in (r for r in state.services if is_primary(r.name) and self._covers(r)):
+            self._report_absent_rival(role)
         for victim in list_pending_victims(state) if unfrozen is None else ():
             self._report_victim(victim.nodeid)
         self.records = tuple(self._resume(r) if self._covers(r) else r for r in state.services)
@@ -154,6 +156,13 @@ class SurveyComparison:
                 f"lacks a primary, but its copy on {self._state.name_of(nodeid)} did not report its role; "
                 "stop that copy or promote one by hand, and repeat the command"
             )
+            self._report(DifferenceKind.CONFLICT, clone, text)
+
+    def _report_absent_rival(self, role: ServiceRecord) -> None:
+        """Report an absent copy that may be the true primary. The cancellation of a full stop awaits no node."""
+        state, clone = self._state, get_configured_name(role.name)
+        text = describe_absent_rival(state, clone, is_promoted=bool(self._running[role.name]))
+        if text and _is_adoptable(role) and (self._unfrozen is None or state.halt is None):
             self._report(DifferenceKind.CONFLICT, clone, text)
 
     def _resolve(self, record: ServiceRecord) -> ServiceRecord:

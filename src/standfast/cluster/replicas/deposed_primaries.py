@@ -32,9 +32,11 @@ def is_deposed(state: ClusterState, name: ServiceName, node: str | None) -> bool
 
 
 def may_be_deposed(state: ClusterState, view: CloneView) -> bool:
-    """Return True if the role's owner is deposed, or if only an unverified record from a disk says that it is not."""
+    """Return True if the role's owner is deposed, or if an absent node may have a record that says so."""
     replicas = state.replicas[view.name]
-    is_uncertain = replicas.record is not None and not replicas.is_verified and replicas.version is None
+    if replicas.record is None:
+        return view.requires_quorum and not view.copies.keys() >= set(view.nodes)
+    is_uncertain = not replicas.is_verified and replicas.version is None
     return is_deposed(state, view.name, view.owner) or (is_uncertain and view.requires_quorum)
 
 
@@ -60,3 +62,24 @@ def list_unfenced_primaries(state: ClusterState, view: CloneView) -> list[str]:
     suspects = (replicas.record.primary.node,) if replicas.record and replicas.is_verified else view.nodes
     lost = (state.name_of(victim.nodeid) for victim in state.fence.victims)
     return [node for node in lost if view.requires_quorum and node in suspects]
+
+
+def describe_absent_rival(state: ClusterState, name: ServiceName, *, is_promoted: bool) -> str:
+    """Return why an absent copy keeps management from resuming, or "". `is_promoted` refers to any member.
+
+    A detach stops only the recorded primary, and only in an election. After a manual promotion, it takes fencing.
+    """
+    if name not in state.replicas or name not in index_replicated_clones(state.config):
+        return ""
+    view, record = CloneView(state, name), state.replicas[name].record
+    lost = {state.name_of(victim.nodeid) for victim in state.fence.victims}
+    for node in (one for one in view.nodes if view.requires_quorum and one not in view.copies):
+        if record is None:
+            if is_promoted:
+                return f"may have newer data on {node}, which is absent; run standfast node start there"
+        elif node in lost and (node == record.primary.node if is_promoted else node != record.primary.node):
+            return (
+                f"may have a primary on {node}, which is absent; run standfast node start there, "
+                f"or power it off and run: standfast fence confirm {node}"
+            )
+    return ""

@@ -85,6 +85,8 @@ def switch_over_by_hand(world: World, clone: ServiceName, target: Machine) -> No
     world.agents.resources.set_role(source, clone, None)
     world.chronicle.append(StartedByHand(world.time.now_ms, target.nodeid, role, target.disk))
     world.agents.resources.set_role(target, clone, ActualState.WHOLE)
+    if world.agents.database is not None:
+        world.agents.database.switch_over(source, target)
 
 
 def stop_by_hand(world: World, service: ServiceName) -> None:

@@ -138,6 +138,15 @@ class ReplicatedDatabase:
         )
         self._ask(machine, change)
 
+    def switch_over(self, source: Machine, target: Machine) -> None:
+        """Swap the roles of two copies by hand. All others become synchronous standbys of the target."""
+        old, new = self._servers[source.name], self._servers[target.name]
+        old.is_promoted, new.log = False, list(old.log)
+        standbys = tuple(name for name in self._servers if name != target.name)
+        for name in standbys:
+            self._servers[name].order = ReplicaOrder(node=name, source=target.name)
+        self._promote(new, ReplicaOrder(node=target.name, wait_for=standbys, wait_count=1))
+
     def finish_action(
         self, machine: Machine, operation: AgentOperation, order: ReplicaOrder, outcome: AgentOutcome
     ) -> AgentOutcome:
