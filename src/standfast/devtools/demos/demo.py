@@ -6,6 +6,7 @@ Every command shown is executed, and its output is real.
 import argparse
 import os
 import signal
+import subprocess
 import sys
 import tempfile
 import time
@@ -91,7 +92,7 @@ def main(argv: Sequence[str]) -> int:
     except KeyboardInterrupt:
         print("\ndemo: interrupted; the cluster has been removed", file=sys.stderr)
         return 130
-    except (StandfastError, OSError) as failure:
+    except (StandfastError, OSError, subprocess.SubprocessError) as failure:
         for line in (failure, *getattr(failure, "__notes__", ())):
             print(f"demo: {line}", file=sys.stderr)
         return 1

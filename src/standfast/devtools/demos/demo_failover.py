@@ -33,7 +33,7 @@ def run_failover_demo(narrator: Narrator, lab: Lab) -> None:
         _find_doomed_failover(narrator, owner, peer, lab.httpd_init_script)
     _lose_node(narrator, lab, owner, peer)
 
-    narrator.print_heading(f"Read what happened, once the fence device has restarted {owner.name}")
+    narrator.print_heading("Read what happened")
     narrator.run_on_terminal(peer, "standfast", "status", expect=None)
     narrator.run_on_terminal(peer, "standfast", "why", "web")
     narrator.run_on_terminal(peer, "standfast", "report")
@@ -43,7 +43,8 @@ def _start_cluster(lab: Lab, nodes: Sequence[Node]) -> None:
     """Start the daemons with the default timers, in place of the lab's short ones."""
     for node in nodes:
         path = lab.place.cluster_conf(node.name)
-        path.write_text(re.sub(r" *<totem .*\n", "", path.read_text()))
+        text = re.sub(r" *<totem .*\n", "", path.read_text())
+        path.write_text(text.replace(' port="', ' action="off" port="'))  # a fenced node stays off
         lab.operate_daemon(node.name, DaemonAction.START)
     nodes[0].run(("standfast", "wait"), timeout_s=COMMAND_S_MAX, check=True)
 
@@ -54,7 +55,7 @@ def _find_doomed_failover(narrator: Narrator, owner: Node, peer: Node, script: s
     narrator.print_note("The status would show this within two minutes. This command checks at once:")
     narrator.run_on_terminal(owner, "standfast", "service", "check", expect=1)
     narrator.run(peer, "mv", f"{script}.old", script)
-    narrator.run_on_terminal(owner, "standfast", "service", "check")
+    owner.run(("standfast", "service", "check"), timeout_s=COMMAND_S_MAX, check=True)
 
 
 def _lose_node(narrator: Narrator, lab: Lab, owner: Node, peer: Node) -> None:
@@ -65,7 +66,7 @@ def _lose_node(narrator: Narrator, lab: Lab, owner: Node, peer: Node) -> None:
         lab.kill(owner.name)
         client.wait_for_success(peer.name, since_ms=since_ms, within_s=COMMAND_S_MAX)
         probes = client.probes(0)
-    peer.run(("standfast", "wait"), timeout_s=COMMAND_S_MAX, check=True)
+    peer.run(("standfast", "wait", "web"), timeout_s=COMMAND_S_MAX, check=True)
     timeline = build_failover_timeline(
         fetch_history(peer), probes, victim=owner.name, survivor=peer.name, after_ms=after_ms
     )
