@@ -83,7 +83,10 @@ class Operator:
 
     def move_to_broken_target(self) -> Command:
         self._break(self._subject.defect or self._subject.invalid_file, self._target)
-        return self.move()._replace(must_succeed=False)
+        command = self.move()._replace(must_succeed=False)
+        # A secondary that was cut off a moment ago still counts as streaming, and the election passes over it.
+        is_elected = self._subject.workload.name == "postgresql"
+        return command._replace(list_detours=self._list_detours) if is_elected else command
 
     def move_to_crashing_target(self) -> Command:
         path = self._lab.directory / self._target.name / self._subject.workload.program
