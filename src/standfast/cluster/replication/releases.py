@@ -196,6 +196,7 @@ FIELDS_SINCE: dict[str, int] = {
     "Victim.deferral": 6,
     "Victim.is_released": 6,
     "Hello.split": 6,
+    "check-proposed-services.has_new_pointer": 6,
     "ReplicaReport.is_detached": 6,
     "ReplicationRecord.deposed": 6,
     "Service.requires_fencing": 6,

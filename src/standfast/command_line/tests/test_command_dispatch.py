@@ -156,7 +156,7 @@ def test_invalid_command_lines_are_explained(line: str, message: str) -> None:
 
 
 def test_suggested_commands_are_primary() -> None:
-    names = {f"standfast {line}" for line in PCS_EQUIVALENTS.values()}
+    names = {f"standfast {line.partition(' --')[0]}" for line in PCS_EQUIVALENTS.values()}
     assert {name for name in names if get_recommended_name(name) != name} == set()
 
 
