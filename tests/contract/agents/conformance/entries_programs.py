@@ -1,7 +1,7 @@
 """Conformance entries for the agents that run an administrator's own programs and units."""
 
 from tests.contract.agents.conformance.entries_servers import NGINX, hide
-from tests.contract.agents.conformance.entry import Entry
+from tests.contract.agents.conformance.entry import Entry, Reload
 from tests.processes.agents.applications import file
 
 # The worker needs a second to stop, and its master does not wait for it.
@@ -27,6 +27,11 @@ SUITE = {
     "prepare.service": "[Unit]\nPartOf=suite.target\n[Service]\nType=oneshot\nExecStart=/bin/true\n",
     "skipped.service": f"[Unit]\nPartOf=suite.target\nConditionPathExists=/absent\n{WORKER}",
 }
+RELOADING_SERVER = """import http.server, os, shutil, signal, socketserver
+os.chdir("/srv/pages")
+signal.signal(signal.SIGHUP, lambda *_: shutil.copy("/srv/setting", "."))
+socketserver.TCPServer(("127.0.0.1", 8091), http.server.SimpleHTTPRequestHandler).serve_forever()
+"""
 
 
 def describe_units(variant: str, units: dict[str, str], *, fault: str = "", is_long: bool = False) -> Entry:
@@ -53,6 +58,24 @@ ENTRIES = (
         setup=PROGRAMS,
         serves=IS_WORKING,
         fault=hide("/srv"),
+    ),
+    Entry(
+        type="process",
+        variant="reload",
+        parameters={
+            "command": "/usr/bin/python3 /srv/reloading.py",
+            "reload_signal": "HUP",
+            "startup_wait": "3",
+        },
+        setup=f"{file('/srv/reloading.py', RELOADING_SERVER)}mkdir -p /srv/pages; echo old >/srv/setting",
+        serves="curl -fs 127.0.0.1:8091",
+        reload=Reload(
+            change="echo new >/srv/setting",
+            is_changed="curl -fs 127.0.0.1:8091/setting | grep new",
+            invalidate="",
+            repair="",
+        ),
+        is_long=True,
     ),
     Entry(
         type="script",

@@ -88,6 +88,8 @@ def check_reload(node: Node, entry: Entry, reload: Reload) -> None:
     node.require(entry, RELOAD_ACTION.name)
     eventually(lambda: node.succeeds(reload.is_changed), what="clients get the change")
 
+    if not reload.invalidate:  # the agent does not know the program's files
+        return
     node.run_script(reload.invalidate)
     status, output = node.run_agent(entry, RELOAD_ACTION.name)
     assert (status in {1, 6}, "is not valid" in output or "failed to reload" in output) == (True, True), (
