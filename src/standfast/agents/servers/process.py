@@ -85,9 +85,9 @@ def _status(env: Mapping[str, str], _out: TextIO) -> None:
 
 
 def _reload(env: Mapping[str, str], out: TextIO) -> None:
+    _status(env, out)
     if not (name := parameter(env, "reload_signal")):
         raise OperationError(Exit.UNIMPLEMENTED, "it has no valid reload_signal")
-    _status(env, out)
     if (pid := server_process.find_main_pid(env)) is not None:
         with suppress(ProcessLookupError):
             os.kill(pid, parse_signal(name))
