@@ -25,7 +25,7 @@ def await_health(machine: BootedMachine) -> None:
     def is_healthy() -> bool:
         text = machine.run("standfast", "replica", "status").stdout
         return (
-            text.count("sync secondary") == 2
+            text.count("sync standby") == 2
             and "Failover safe" in text
             and not machine.run("standfast", "status").returncode
         )
