@@ -11,7 +11,8 @@ RUN apt-get update \
     && apt-get install --yes --no-install-recommends ca-certificates iproute2 python3-venv \
     && rm -rf /var/lib/apt/lists/*
 COPY . /usr/src/standfast
-RUN python3 -m venv /opt/standfast && /opt/standfast/bin/pip install --no-cache-dir /usr/src/standfast
+# The demo is not part of an ordinary installation.
+RUN python3 -m venv /opt/standfast && /opt/standfast/bin/pip install --no-cache-dir --editable /usr/src/standfast
 
 ENV LANG=C.UTF-8 PATH=/opt/standfast/bin:/usr/sbin:/usr/bin
 ENTRYPOINT ["python", "-m", "standfast.devtools.demos.demo"]
