@@ -51,11 +51,11 @@ def build_world(*schedule, nosync=()):
     return World(scenario)
 
 
-def run_and_sample(world, ms=LATE - 1_000):
-    """Run a world to its end, and return the state that node 2 had this long after FAULT_MS."""
+def run_and_sample(world, ms=LATE - 1_000, nodeid=2):
+    """Run a world to its end, and return the state that a node had this long after FAULT_MS."""
     states = []
     world.time.call_at(
-        FAULT_MS + ms, lambda: states.append(world.machines[2].daemon.participant.session.state)
+        FAULT_MS + ms, lambda: states.append(world.machines[nodeid].daemon.participant.session.state)
     )
     assert run_world(world).violations == ()
     return states[0]
@@ -102,7 +102,7 @@ def test_deposed_primary_is_not_adopted_beside_a_node_that_has_lost_its_store():
 def erase_store(world, ms, nodeid):
     def erase():
         world.agents.database.erase(world.machines[nodeid], data=False, records=True)
-        world.machines[nodeid].place.decisions.unlink()
+        world.machines[nodeid].place.decisions.unlink(missing_ok=True)
 
     world.time.call_at(FAULT_MS + ms, erase)
 
@@ -114,12 +114,14 @@ def test_deposed_primary_is_not_adopted_if_no_member_has_a_record():
     assert run_world(world).violations == ()
 
 
-def test_primary_without_a_record_is_adopted_if_all_copies_are_present():
-    world = build_world((0, KillAllDaemons((500, 500, 500))))
+def test_deposed_primary_is_not_adopted_after_the_loss_of_every_store():
+    restarts = (27_000, Crash(2, 2_000)), (27_000, Crash(3, 2_000))
+    world = build_world((0, KillDaemon(1, 29_000)), *restarts)
     for nodeid in world.machines:
-        erase_store(world, 100, nodeid)
-    assert run_and_sample(world).service("primary:s0").owner == 1
-    assert list_promoted_nodes(world) == [1]
+        erase_store(world, 27_100, nodeid)
+    (status,) = list_replica_statuses(run_and_sample(world, 34_500))
+    assert status.primary is None
+    assert "have diverged" in status.text
 
 
 def build_manual_switchover(*schedule):
@@ -152,6 +154,24 @@ def test_manual_switchover_with_a_lost_node_needs_its_fencing(lost):
     state = run_and_sample(build_manual_switchover(*schedule))
     assert any(f"standfast fence confirm node{lost}" in str(one.text) for one in state.outcomes)
     assert (state.maintenance, state.service("primary:s0").state) == (None, "started")
+
+
+def test_lost_copy_is_a_conflict_although_the_role_is_disabled():
+    """It may have been promoted by hand, and enabling the role would promote a second copy."""
+    on, off = Maintain(2, is_on=True), Maintain(2, is_on=False)
+    world = build_world((5_000, on), (8_000, KillDaemon(3, 32_000)), (30_000, off), (45_000, off))
+
+    def send(operation):
+        machine = world.machines[2]
+        request = world.operators.service_request(machine, Ask(2, operation, 0, None), "primary:s0")
+        world.send_operator_request(machine, request)
+
+    world.time.call_at(FAULT_MS, lambda: send(Operation.DISABLE))
+    world.time.call_at(FAULT_MS + 48_000, lambda: send(Operation.ENABLE))
+    state = run_and_sample(world)
+    assert state.service("primary:s0").state == "disabled"
+    assert state.maintenance is not None
+    assert "standfast fence confirm node3" in str(state.outcomes[-1].text)
 
 
 def test_recorded_primary_that_is_lost_during_maintenance_needs_no_fencing():

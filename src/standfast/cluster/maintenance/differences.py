@@ -162,7 +162,7 @@ class SurveyComparison:
         """Report an absent copy that may be the true primary. The cancellation of a full stop awaits no node."""
         state, clone = self._state, get_configured_name(role.name)
         text = describe_absent_rival(state, clone, is_promoted=bool(self._running[role.name]))
-        if text and _is_adoptable(role) and (self._unfrozen is None or state.halt is None):
+        if text and (self._unfrozen is None or state.halt is None):
             self._report(DifferenceKind.CONFLICT, clone, text)
 
     def _resolve(self, record: ServiceRecord) -> ServiceRecord:

@@ -32,10 +32,8 @@ def is_deposed(state: ClusterState, name: ServiceName, node: str | None) -> bool
 
 
 def may_be_deposed(state: ClusterState, view: CloneView) -> bool:
-    """Return True if the role's owner is deposed, or if an absent node may have a record that says so."""
+    """Return True if the role's owner is deposed, or if a record that says so may be absent or lost."""
     replicas = state.replicas[view.name]
-    if replicas.record is None:
-        return view.requires_quorum and not view.copies.keys() >= set(view.nodes)
     is_uncertain = not replicas.is_verified and replicas.version is None
     return is_deposed(state, view.name, view.owner) or (is_uncertain and view.requires_quorum)
 
@@ -43,14 +41,14 @@ def may_be_deposed(state: ClusterState, view: CloneView) -> bool:
 def reject_deposed_roles(state: ClusterState, inventory: Inventory, sender: NodeId) -> Inventory:
     """Return an inventory in which each primary that may have been replaced awaits its stop instead of running.
 
-    An unverified record cannot rule that out. Adopting such a primary would rewind its successor.
+    A lost or unverified record cannot rule that out. Adopting such a primary would rewind its successor.
     """
     node = state.name_of(sender)
     for name, replicas in sorted(state.replicas.items()):
         if (role := make_primary_name(name)) not in inventory.running:
             continue
-        is_uncertain = replicas.record is not None and not replicas.is_verified
-        if is_deposed(state, name, node) or (is_uncertain and CloneView(state, name).requires_quorum):
+        is_uncertain = not replicas.is_verified and CloneView(state, name).requires_quorum
+        if is_uncertain or is_deposed(state, name, node):
             running = tuple(other for other in inventory.running if other != role)
             inventory = replace(inventory, running=running, pending=(*inventory.pending, role))
     return inventory
