@@ -13,6 +13,7 @@ from standfast.devtools.simulation.chronicle import ReplicaPromoted
 from standfast.devtools.simulation.faults.fault import (
     Ask,
     AskOverride,
+    AskVotes,
     Crash,
     Cut,
     EraseDisk,
@@ -122,6 +123,39 @@ def test_deposed_primary_is_not_adopted_after_the_loss_of_every_store():
     (status,) = list_replica_statuses(run_and_sample(world, 34_500))
     assert status.primary is None
     assert "have diverged" in status.text
+
+
+def build_minority(override, *schedule):
+    """Return a world in which node 1 loses both others, and an operator has made it quorate."""
+    losses = (0, Crash(2, LATE)), (0, Crash(3, LATE))
+    return build_world(
+        *sorted((*losses, override), key=lambda one: one[0]), (8_000, AskOverride(1)), *schedule
+    )
+
+
+OVERRIDES = pytest.mark.parametrize(
+    "override",
+    [(6_000, AskVotes(1, "expected", 0, 1, 0)), (-2_000, AskVotes(1, "votes", 5, 1, 0))],
+    ids=["expected votes", "own votes"],
+)
+
+
+@OVERRIDES
+def test_minority_acknowledges_no_write_that_the_others_would_lose(override):
+    world = build_minority(override, (30_000, Crash(1, 19_000)))
+    (status,) = list_replica_statuses(run_and_sample(world, 29_000, nodeid=1))
+    assert "node2, node3 could form a majority" in status.text
+    assert "standfast replica promote --force" in status.text
+    assert list_promoted_nodes(world)[-1] in (2, 3)
+
+
+@OVERRIDES
+def test_minority_continues_after_a_forced_promotion(override):
+    world = build_minority(override)
+    world.time.call_at(FAULT_MS + 20_000, lambda: world.agents.database.force_promotion(world.machines[1]))
+    state = run_and_sample(world, nodeid=1)
+    assert state.service("primary:s0").state == "started"
+    assert (state.replicas[CLONE].is_durable, state.replicas[CLONE].record.wait_count) == (True, 0)
 
 
 def build_manual_switchover(*schedule):

@@ -88,6 +88,10 @@ class ReasonCode(Enum):
         "a primary may still be running; use standfast service move, or wait until its node is fenced"
     )
     REPLICA_AWAITS_DETACH = "waiting for {nodes} to stop receiving from the last primary {node}"
+    REPLICA_AWAITS_MAJORITY = (
+        "{nodes} could form a majority that lacks later writes; start them, or if they are lost for good, "
+        "run: standfast replica promote --force"
+    )
     REPLICA_PRIMARY_UNFENCED = (
         "{node} may still acknowledge writes; power it off, then run: standfast fence confirm {node}"
     )

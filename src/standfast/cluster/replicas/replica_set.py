@@ -40,6 +40,8 @@ class ReplicationRecord(Struct, frozen=True, kw_only=True):
     followers: tuple[DataCopy, ...] = ()
     # With requires="quorum": the nodes of former primaries that have not been seen as standbys since.
     deposed: tuple[str, ...] = ()
+    # A majority wrote it under requires="quorum". Only another majority, or an operator's force, may replace it.
+    needs_majority: bool = False
 
     @property
     def attached(self) -> tuple[DataCopy, ...]:

@@ -25,8 +25,11 @@ from standfast.cluster.replicas.promotion_rule import (
 )
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported, ReplicaSet
 from standfast.cluster.replicas.stored_record import (
+    find_majority_obstacle,
+    is_record_durable,
     load_record,
     make_report_key,
+    mark_majority,
     may_write_record,
     put_replica_set,
     store_record,
@@ -35,7 +38,7 @@ from standfast.cluster.replication.releases import reset_newer_protocol_fields
 from standfast.cluster.roles.role_state import begin_demotion
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import REPLICATION, StoredRecord
-from standfast.cluster.store.store_replication import is_store_durable, write_record
+from standfast.cluster.store.store_replication import write_record
 from standfast.conf.policy_model import ReplicationPolicy
 from standfast.ids import NodeId
 from standfast.services.state.record import Goal
@@ -59,7 +62,8 @@ def update_replica_sets(state: ClusterState, joiners: Collection[Joiner] = ()) -
         state = put_replica_set(state, name, _drop_obsolete_entries(state.replicas[name], view))
         if (is_cut_off := is_primary_cut_off(state, view)) != state.replicas[name].is_cut_off:
             state = put_replica_set(state, name, replace(state.replicas[name], is_cut_off=is_cut_off))
-        if may_write_record(state, view) and state.maintenance is None:
+        is_minority = bool(find_majority_obstacle(state, state.replicas[name]))
+        if may_write_record(state, view) and state.maintenance is None and not is_minority:
             state = _advance_record(state, view)
         state = put_replica_set(state, name, _update_scores(state, view))
         state = _cancel_unrecorded_promotion(state, view)
@@ -84,8 +88,11 @@ def is_report_needed(state: ClusterState, fact: ReplicaReported, sender: NodeId)
 
 
 def _cancel_unrecorded_promotion(state: ClusterState, view: CloneView) -> ClusterState:
-    """End a promotion or a deposed primary's role, because a joining node has brought a different record."""
+    """End a promotion or a primary's role, because another record has arrived or absent nodes could act on one."""
     replicas = state.replicas[view.name]
+    is_active = view.is_promoting or (view.is_promoted and state.maintenance is None)
+    if view.role and is_active and (obstacle := find_majority_obstacle(state, replicas)):
+        return begin_demotion(state, view.role, Goal.RELOCATE, obstacle)
     is_recorded = replicas.is_verified and replicas.record and replicas.record.primary.node == view.owner
     is_outdated = view.is_promoted and state.maintenance is None and may_be_deposed(state, view)
     if view.role is None or not (view.is_promoting or is_outdated) or is_recorded:
@@ -107,7 +114,7 @@ def _drop_obsolete_entries(replicas: ReplicaSet, view: CloneView) -> ReplicaSet:
 def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
     """Store the record that follows from a promotion, a primary found running, or the copies' reports.
 
-    The caller ensures `may_write_record`, and that maintenance mode is off. A promotion is recorded only for a
+    The caller ensures that it may be written, and that maintenance mode is off. A promotion is recorded only for a
     candidate of the current election. An unverified record passes on no guarantee, and a primary found running
     begins without one. A record that claims too much lets a later election lose acknowledged writes; one that
     claims too little makes that election wait for the former primary.
@@ -146,7 +153,7 @@ def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
     elif replicas.is_electing and reports.keys() - {record.primary.node}:
         record = replace(record, is_sole=False)
     # A record that was read from a disk may be on that disk only.
-    is_stored = record == replicas.record and replicas.version is not None
+    is_stored = mark_majority(state, view.name, record) == replicas.record and replicas.version is not None
     return state if is_stored else store_record(state, view.name, record)
 
 
@@ -158,7 +165,7 @@ def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
     `nosync` and slots only rank them. A score for any other copy could promote stale data.
     """
     replicas = state.replicas[view.name]
-    if not replicas.is_durable and replicas.version and is_store_durable(state, replicas.store_index):
+    if not replicas.is_durable and replicas.version and is_record_durable(state, replicas):
         replicas = replace(replicas, is_durable=True)
     is_vacant = view.role is not None and view.owner is None and not view.role.may_run_on
     is_electing = is_vacant and state.maintenance is None
@@ -195,6 +202,8 @@ def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
         return Election(
             (), ReasonCode.PROMOTION_AWAITS_FENCING(node=state.name_of(state.fence.victims[0].nodeid))
         )
+    if obstacle := find_majority_obstacle(state, replicas):
+        return Election((), obstacle)
     record, reports = replicas.record, view.select_current_reports(replicas)
     silent = [node for node in view.running if node not in reports and not view.copies[node].frozen]
     if not set(silent).issubset(list_bypassed_nodes(state)):

@@ -46,14 +46,18 @@ def apply_store_persisted(state: ClusterState, fact: StorePersisted, sender: Nod
     return purge_deleted_attributes(replace(state, members=members))
 
 
+def list_store_writers(state: ClusterState, index: int) -> set[NodeId]:
+    """Return the members that have fsynced the store up to `index`."""
+    return {m.nodeid for m in state.members if m.store_index >= index and not m.store_error}
+
+
 def is_store_durable(state: ClusterState, index: int | None = None) -> bool:
     """Whether all confirmed writes, or those up to `index`, are on enough disks.
 
     That is a majority of the votes. With two nodes or a quorum device it is every member, and every lost node whose
     fencing is required.
     """
-    index = state.store_index if index is None else index
-    written = {m.nodeid for m in state.members if m.store_index >= index and not m.store_error}
+    written = list_store_writers(state, state.store_index if index is None else index)
     if state.ballot.table.arbiter:
         return written.issuperset(
             node.nodeid for nodes in (state.members, list_blocking_victims(state)) for node in nodes

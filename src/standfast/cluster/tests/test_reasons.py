@@ -122,4 +122,4 @@ def test_nodes_agree_on_an_ambiguous_reason_after_an_upgrade():
 
 def test_legacy_table_is_frozen():
     """Update the checksum only for an added row: changing an existing one breaks mixed-release clusters."""
-    assert crc32(repr((ARGUMENT_PATTERNS, LEGACY_TEXTS)).encode()) == 4208302931
+    assert crc32(repr((ARGUMENT_PATTERNS, LEGACY_TEXTS)).encode()) == 4286281723

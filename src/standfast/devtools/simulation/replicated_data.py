@@ -299,10 +299,11 @@ class ReplicatedDatabase:
             self._has_lost_data or self._has_lost_records
         ):
             self._blocked_since_ms = self._time.now_ms
-            self._force_promotion(max(servers, key=lambda server: server.log[-1:]))
+            self.force_promotion(max(servers, key=lambda server: server.log[-1:]).machine)
 
-    def _force_promotion(self, server: Server) -> None:
-        machine = server.machine
+    def force_promotion(self, machine: Machine) -> None:
+        """Request the forced promotion of a copy, and give up the writes that it lacks."""
+        server = self._servers[machine.name]
         if machine.daemon is None:
             return
         self._counts["replicas: force requested"] += 1

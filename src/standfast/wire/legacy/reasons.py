@@ -200,6 +200,7 @@ LEGACY_TEXTS = {
     "REPLICA_AWAITS_PRIMARY": "waiting for the data of {node}, the only copy known to have every acknowledged write",
     "REPLICA_AWAITS_STANDBYS": "waiting for the data of the last primary {node}, or of {nodes}: others may lack writes",
     "REPLICA_AWAITS_DETACH": "waiting for {nodes} to stop receiving from the last primary {node}",
+    "REPLICA_AWAITS_MAJORITY": "{nodes} could form a majority that lacks later writes",
     "REPLICA_PRIMARY_UNFENCED": "{node} may still acknowledge writes",
     "REPLICA_AWAITS_ALL": "waiting for {nodes}: without a current replication record, all copies must be compared",
     "REPLICA_DIVERGED": "the data on {nodes} have diverged; choose a copy with: standfast replica promote --force",
