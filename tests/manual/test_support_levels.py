@@ -1,4 +1,7 @@
-"""An entry of the platforms page is "supported" only if CI runs its tests, or they have a recorded pass."""
+"""An entry of the platforms page is "supported" only if CI runs its tests, or they have a recorded pass.
+
+The release check in tests/runner/slow_results.py verifies the commit and the age of each pass.
+"""
 
 import ast
 import re

@@ -1,10 +1,17 @@
-"""The last result of each slow test file, and a pytest plugin that records it."""
+"""The last result of each slow test file, a pytest plugin that records it, and the check before a release.
 
+A result counts only if its commit is an ancestor of HEAD. CI does not enforce that, because a rebase replaces the
+commits that have not been pushed: such a file is run again first, and the release check refuses it until then.
+"""
+
+import argparse
 import fcntl
 import os
 import subprocess
+import sys
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from collections.abc import Set as AbstractSet
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -15,6 +22,7 @@ from tests.support.tiers import SLOW_TIERS, find_file_tiers, get_directory_tier
 RECORD = "tests/slow-results.txt"
 HEADER = "# Written by ./run test: file, result, commit (+: with uncommitted changes), time (UTC), seconds\n"
 OUTCOMES = ("failed", "never", "skipped", "passed")  # the most urgent first
+COMMIT_DIGITS = 8
 
 
 class Result(Struct, frozen=True):
@@ -24,6 +32,20 @@ class Result(Struct, frozen=True):
     commit: str = "-"
     time: str = "-"
     seconds: int = 0
+
+    def is_from(self, commits: AbstractSet[str]) -> bool:
+        """Return whether the tests ran at one of the commits, as `list_commits` returns them."""
+        return self.commit[:COMMIT_DIGITS] in commits
+
+
+def run_git(root: Path, *words: str) -> str:
+    """Return the output of a git command, which is empty outside a repository."""
+    return subprocess.run(("git", *words), cwd=root, capture_output=True, text=True, check=False).stdout
+
+
+def list_commits(root: Path, revisions: str) -> set[str]:
+    """Return the abbreviated commits of a revision range."""
+    return {commit[:COMMIT_DIGITS] for commit in run_git(root, "rev-list", revisions).split()}
 
 
 def read_results(root: Path) -> dict[str, Result]:
@@ -41,10 +63,12 @@ def read_results(root: Path) -> dict[str, Result]:
                 raise pytest.UsageError(f"{RECORD}:{number}: not a valid result; delete the line")
     paths = (path for top in ("src", "tests") for path in (root / top).rglob("test_*.py"))
     files = [str(path.relative_to(root)) for path in paths if find_file_tiers(path, root) & {*SLOW_TIERS}]
+    history = list_commits(root, "HEAD")
 
     def rank_staleness(file: str) -> tuple[object, ...]:
         result = recorded.get(file, Result())
-        return OUTCOMES.index(result.outcome), result.time, needs_whole_host(root, file), file
+        outcome = result.outcome if result.outcome == "failed" or result.is_from(history) else "never"
+        return OUTCOMES.index(outcome), result.time, needs_whole_host(root, file), file
 
     return {file: recorded.get(file, Result()) for file in sorted(files, key=rank_staleness)}
 
@@ -74,12 +98,20 @@ def write_result(root: Path, file: str, result: Result) -> None:
 
 def describe_commit(root: Path) -> str:
     """Return the abbreviated commit of a checkout, with a plus sign if anything but the record has changed."""
+    is_changed = bool(run_git(root, "status", "--porcelain", "--", ".", f":!{RECORD}"))
+    return (run_git(root, "rev-parse", f"--short={COMMIT_DIGITS}", "HEAD").strip() or "-") + "+" * is_changed
 
-    def run_git(*words: str) -> str:
-        return subprocess.run(("git", *words), cwd=root, capture_output=True, text=True, check=False).stdout
 
-    is_changed = bool(run_git("status", "--porcelain", "--", ".", f":!{RECORD}"))
-    return (run_git("rev-parse", "--short=8", "HEAD").strip() or "-") + "+" * is_changed
+def find_release_obstacles(root: Path, release: str) -> Iterator[str]:
+    """Yield each slow test file that lacks a pass at an ancestor of HEAD after the given release, and why."""
+    history, recent = list_commits(root, "HEAD"), list_commits(root, f"{release}..HEAD")
+    for file, result in read_results(root).items():
+        if result.outcome != "passed":
+            yield f"{file}: no pass is recorded ({result.outcome})"
+        elif not result.is_from(history):
+            yield f"{file}: passed at {result.commit}, which is not an ancestor of HEAD"
+        elif not result.is_from(recent):
+            yield f"{file}: has not passed since the release {release}"
 
 
 class ResultRecorder:
@@ -132,3 +164,22 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def _get_file(nodeid: str) -> str:
     return nodeid.partition("::")[0]
+
+
+def main() -> None:
+    """Exit with the files that must run before the next release, if there are any."""
+    parser = argparse.ArgumentParser("python -m tests.runner.slow_results", description=main.__doc__)
+    parser.add_argument("release", help="the commit of a release; every file must have passed since then")
+    root, release = Path.cwd(), parser.parse_args().release
+    if not list_commits(root, release):
+        parser.error(f"unknown commit {release}")
+    try:
+        obstacles = [*find_release_obstacles(root, release)]
+    except pytest.UsageError as error:
+        sys.exit(str(error))
+    if obstacles:
+        sys.exit("\n".join([*obstacles, "run these files with: ./run test --stalest MINUTES"]))
+
+
+if __name__ == "__main__":
+    main()
