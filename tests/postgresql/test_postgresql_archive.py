@@ -287,6 +287,27 @@ def test_former_primary_does_not_archive_a_timeline_whose_number_was_reused(temp
         assert archive.recover_rows() == "1 2 3 4"
 
 
+def test_promoted_copy_archives_no_leftover_segment_of_an_earlier_timeline(template: Path) -> None:
+    """Two copies can have different leftovers of one name, and the second would block its server's archiver."""
+    archive = PlainArchive()
+    with open_copies(template, prepare=archive.prepare) as (a, b):
+        b.follow(a)
+        await_archived(a, archive, segments := write_segments(a, 1))
+        b.await_rows("1")
+        leftover = f"{int(min(segments)[:8], 16) - 1:08X}{min(segments)[8:]}"
+        run_as_postgres("cp", a.data / "pg_wal" / min(segments), b.data / "pg_wal" / leftover)
+        a.crash()
+        b.promote()
+        names = ("wal_keep_size", "max_slot_wal_keep_size")
+        b.query(*(f"alter system set {name} = 0" for name in names), "select pg_reload_conf()")
+        for row in (2, 3):
+            segments = write_segments(b, row)
+            b.query("checkpoint")
+            await_archived(b, archive, segments)
+        assert leftover not in archive.list_names()
+        assert not (b.data / "pg_wal" / leftover).exists()
+
+
 def test_copy_whose_promotion_failed_archives_no_incomplete_segment(template: Path) -> None:
     archive = PlainArchive()
     with open_copies(template, prepare=archive.prepare) as (a, b):

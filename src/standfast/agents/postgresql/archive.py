@@ -81,6 +81,7 @@ def maintain_archive(instance: Instance, report: ReplicaReport, out: TextIO) -> 
 def prepare_promotion(instance: Instance, timeline: int, out: TextIO) -> None:
     """Record what a standby on this timeline must archive once it is promoted. No failure prevents the promotion."""
     try:
+        wal_spool.forget_other_timelines(instance, timeline)
         settings = refresh_archive_settings(instance)
         if settings.mode == "on":
             earlier = read_takeover(instance)

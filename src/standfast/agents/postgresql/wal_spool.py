@@ -123,6 +123,19 @@ def forget_pending(staged: Instance) -> None:
         status.replace(status.with_suffix(".done"))
 
 
+def forget_other_timelines(instance: Instance, timeline: int) -> None:
+    """Keep a server that is about to be promoted from archiving the segments of other timelines that have no status.
+
+    A rewind leaves incomplete ones, and a standby preallocates some that it never fills. A primary archives every old
+    segment without a status, and stops for good at one whose name is taken. `select_unconfirmed` finds the valid ones.
+    """
+    wal = instance.data / "pg_wal"
+    known = {*list_status(wal, "ready"), *list_status(wal, "done")}
+    for name in filter(SEGMENT.fullmatch, {path.name for path in wal.iterdir()} - known):
+        if int(name[:8], 16) != timeline:
+            (wal / _STATUS / f"{name}.done").touch(0o600)
+
+
 def attach_spool(instance: Instance) -> None:
     """Bring a detached spool into the live pg_wal."""
     with layout.lock_files(instance):
