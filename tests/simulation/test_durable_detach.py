@@ -1,12 +1,14 @@
 """A database with requires="quorum" fails over without a fence device, and only if its primary can commit no more."""
 
 import pytest
+from msgspec.structs import replace
 
 from standfast.cluster.apply import enqueue_operator_request
 from standfast.cluster.entry import Request
 from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.forecast.failure_forecast import forecast_node_failure
 from standfast.cluster.replicas.replica_set import ReplicaRequest
+from standfast.cluster.store.durable_store import REPLICATION, select_kind
 from standfast.conf.instances import make_copy_name
 from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.devtools.simulation.chronicle import ReplicaPromoted
@@ -158,9 +160,47 @@ def test_minority_continues_after_a_forced_promotion(override):
     assert (state.replicas[CLONE].is_durable, state.replicas[CLONE].record.wait_count) == (True, 0)
 
 
-def build_manual_switchover(*schedule):
+SAME_VOTES = -2_000, AskVotes(2, "votes", 1, 2, 0)  # tells the rules that operators decide on the quorum
+
+
+def give_node_1_a_majority(world):
+    def edit(config):
+        nodes = tuple(replace(node, votes=3 if node.nodeid == 1 else 1) for node in config.nodes)
+        return replace(config, config_version=config.config_version + 1, nodes=nodes)
+
+    machine = world.machines[1]
+    world.send_operator_request(machine, world.operators.config_request(machine, edit))
+
+
+def test_votes_that_only_the_primary_has_stored_do_not_let_it_continue_alone():
+    world = build_world(SAME_VOTES)
+
+    def strike_at_the_activation():
+        if world.machines[1].daemon.participant.session.state.config.config_version == 1:
+            world.time.call_in(1, strike_at_the_activation)
+            return
+        assert [world.machines[nodeid].disk.config_version for nodeid in (2, 3)] == [1, 1]
+        world.cut_links([(1, 2), (1, 3)], LATE)
+        for machine in (world.machines[2], world.machines[3]):
+            world.power_off(machine)
+            world.time.call_in(18_000, lambda machine=machine: world.power_on(machine))
+
+    world.time.call_at(FAULT_MS, lambda: (give_node_1_a_majority(world), strike_at_the_activation()))
+    (status,) = list_replica_statuses(run_and_sample(world, nodeid=1))
+    assert (status.primary, list_promoted_nodes(world)[1] != 1) == (None, True)
+
+
+def test_votes_that_a_majority_has_stored_let_the_primary_continue_alone():
+    world = build_world(SAME_VOTES, (5_000, Crash(2, LATE)), (5_000, Crash(3, LATE)))
+    world.time.call_at(FAULT_MS, lambda: give_node_1_a_majority(world))
+    replicas = run_and_sample(world, nodeid=1).replicas[CLONE]
+    assert (replicas.is_durable, replicas.record.wait_count) == (True, 0)
+    assert list_promoted_nodes(world) == [1]
+
+
+def build_manual_switchover(*schedule, nosync=()):
     """Return a world in which an operator promotes node 3 after 2 s."""
-    world = build_world(*schedule)
+    world = build_world(*schedule, nosync=nosync)
     world.time.call_at(FAULT_MS + 2_000, lambda: switch_over_by_hand(world, CLONE, world.machines[3]))
     return world
 
@@ -188,6 +228,13 @@ def test_manual_switchover_with_a_lost_node_needs_its_fencing(lost):
     state = run_and_sample(build_manual_switchover(*schedule))
     assert any(f"standfast fence confirm node{lost}" in str(one.text) for one in state.outcomes)
     assert (state.maintenance, state.service("primary:s0").state) == (None, "started")
+
+
+def test_copy_that_was_promoted_by_hand_keeps_its_writes_although_the_record_omits_it():
+    on, off = Maintain(2, is_on=True), Maintain(2, is_on=False)
+    losses = (3_000, Crash(2, 8_000)), (10_000, Crash(1, LATE)), (10_000, Crash(3, 1_000))
+    world = build_manual_switchover((0, on), *losses, (20_000, off), nosync=("node3",))
+    assert run_and_sample(world).service("primary:s0").owner == 3
 
 
 def test_lost_copy_is_a_conflict_although_the_role_is_disabled():
@@ -244,3 +291,41 @@ def test_forecast_expects_a_failover_without_fencing():
     state = run_and_sample(build_world(), 0)
     (failure,) = forecast_node_failure(state, 1, missed_ms=3_000).failures
     assert {fate.service for fate in failure.fates if fate.target} == {"primary:s0", "service:s1"}
+
+
+def rename_database(config):
+    service = config.rm.services[0]
+    attributes = tuple(
+        (key, "other" if key == "name" else value) for key, value in service.element.attributes
+    )
+    service = replace(service, name="service:other", element=replace(service.element, attributes=attributes))
+    return replace(
+        config, config_version=config.config_version + 1, rm=replace(config.rm, services=(service,))
+    )
+
+
+def test_rename_does_not_discard_the_record_while_the_primary_is_awaited():
+    world = build_world((0, KillDaemon(1, LATE)), nosync=("node2", "node3"))
+    machine = world.machines[2]
+    world.time.call_at(
+        FAULT_MS + 25_000,
+        lambda: world.send_operator_request(
+            machine, world.operators.config_request(machine, rename_database)
+        ),
+    )
+    state = run_and_sample(world)
+    assert "no copy is running on node1" in str(state.outcomes[-1].text)
+    assert state.replicas[CLONE].record.primary.node == "node1"
+
+
+def test_cold_start_without_the_database_deletes_its_record():
+    """The data can change under another name, so the record would be wrong if the name returned."""
+    world = build_world((0, PowerCut((500, 500, 500))))
+
+    def edit_files():
+        for machine in world.machines.values():
+            machine.disk = rename_database(machine.disk)
+
+    world.time.call_at(FAULT_MS + 100, edit_files)
+    state = run_and_sample(world)
+    assert [one.name for one in select_kind(state.store, REPLICATION) if one.value] == ["service:other"]

@@ -56,6 +56,10 @@ SHORTAGE_BYPASS_SINCE = 6  # notifications and elections do not wait for a node 
 IMPAIRMENT_SINCE = 5  # nodes compare their clocks, name a hung daemon, and avoid impaired nodes
 READINESS_SINCE = 5  # nodes report whether services would start on them
 FINDING_KINDS_SINCE = 6  # readiness findings have a kind, and single nodes can be asked for a check
+MANUAL_PROMOTIONS_SINCE = 6  # an election respects the writes of a copy that was promoted by hand
+ORPHANED_RECORDS_SINCE = (
+    6  # a cold start deletes the replication record of a clone that is no longer configured
+)
 ABSENT_COPIES_SINCE = 6  # an election that must compare all copies names only the absent ones
 LOGS_SINCE = 5  # a node asks another for the logs of a service
 DESCRIPTION_SINCE = 5  # a changed description does not redefine its service

@@ -123,6 +123,7 @@ def _describe_missing_replicas(state: ClusterState, new: Cluster) -> Reason:
     """Object to a rename that would leave a replicated clone without a primary.
 
     The new name has no replication record, so its first promotion needs a report from every copy.
+    Nothing would remember either that an absent primary may have the only copy of some writes.
     """
     before, after = index_replicated_clones(state.config), index_replicated_clones(new)
     if before.keys() <= after.keys():
@@ -133,7 +134,8 @@ def _describe_missing_replicas(state: ClusterState, new: Cluster) -> Reason:
             missing = [
                 node for node in after[target].nodes if node in view.nodes and node not in view.running
             ]
-            if view.is_promoted and missing:
+            record = state.replicas[name].record if name in state.replicas else None
+            if missing and (view.is_promoted or (record and record.primary.node not in view.copies)):
                 return ReasonCode.TEXT(
                     text=f"{name} would have no primary after a rename, because no copy is running on "
                     f"{', '.join(missing)}; start all copies first, and check them with: standfast replica status"

@@ -92,6 +92,21 @@ def elect_by_comparison(
     )
 
 
+def respect_manual_promotions(election: Election, record: ReplicationRecord, reports: Reports) -> Election:
+    """Keep only the candidates that contain the logs of those on a branch that the cluster has not created.
+
+    Somebody has promoted a copy by hand. The record knows nothing of its writes, which would otherwise be discarded.
+    """
+    parent = record.promotions[-1].timeline if record.promotions else ""  # of the recorded primary's branch
+    candidates = {node: reports[node] for node in election.candidates}
+    unrecorded = [
+        node
+        for node, report in candidates.items()
+        if parent in (branch.name for branch in report.history[:-2])
+    ]
+    return _select_most_advanced(candidates, unrecorded) if unrecorded and not record.is_forced else election
+
+
 def join_nodes(nodes: Iterable[str]) -> str:
     """Format node names for a message."""
     return ", ".join(sorted(set(nodes)))

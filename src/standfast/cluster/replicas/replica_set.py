@@ -8,6 +8,9 @@ from standfast.wire.control.replicas import ChangeReplica, Promotion
 from standfast.wire.reasons import NO_REASON, Reason
 from standfast.wire.replica_agent import ReplicaReport
 
+Electorate = tuple[tuple[str, int], ...]
+"""The name and the votes of each node."""
+
 
 class DataCopy(Struct, frozen=True, order=True):
     """The data on one node. After a wipe, seed or rewind it is another DataCopy."""
@@ -40,8 +43,8 @@ class ReplicationRecord(Struct, frozen=True, kw_only=True):
     followers: tuple[DataCopy, ...] = ()
     # With requires="quorum": the nodes of former primaries that have not been seen as standbys since.
     deposed: tuple[str, ...] = ()
-    # A majority wrote it under requires="quorum". Only another majority, or an operator's force, may replace it.
-    needs_majority: bool = False
+    # With requires="quorum": the votes in cluster.conf, and after a change the earlier ones until this is durable.
+    electorates: tuple[Electorate, ...] = ()
 
     @property
     def attached(self) -> tuple[DataCopy, ...]:

@@ -16,20 +16,23 @@ from standfast.cluster.replicas.conditions import (
 )
 from standfast.cluster.replicas.cut_off import elect_after_cut_off, is_primary_cut_off, list_successors
 from standfast.cluster.replicas.deposed_primaries import may_be_deposed
+from standfast.cluster.replicas.electorates import (
+    find_majority_obstacle,
+    is_record_durable,
+    update_electorates,
+)
 from standfast.cluster.replicas.promotion_rule import (
     Election,
     elect_by_comparison,
     elect_by_record,
     elect_without_fencing,
     join_nodes,
+    respect_manual_promotions,
 )
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported, ReplicaSet
 from standfast.cluster.replicas.stored_record import (
-    find_majority_obstacle,
-    is_record_durable,
     load_record,
     make_report_key,
-    mark_majority,
     may_write_record,
     put_replica_set,
     store_record,
@@ -37,12 +40,16 @@ from standfast.cluster.replicas.stored_record import (
 from standfast.cluster.replication.releases import reset_newer_protocol_fields
 from standfast.cluster.roles.role_state import begin_demotion
 from standfast.cluster.state import ClusterState
-from standfast.cluster.store.durable_store import REPLICATION, StoredRecord
+from standfast.cluster.store.durable_store import REPLICATION, StoredRecord, select_kind
 from standfast.cluster.store.store_replication import write_record
 from standfast.conf.policy_model import ReplicationPolicy
-from standfast.ids import NodeId
+from standfast.ids import NodeId, ServiceName
 from standfast.services.state.record import Goal
-from standfast.wire.protocol_versions import REPLICA_CONDITIONS_SINCE
+from standfast.wire.protocol_versions import (
+    MANUAL_PROMOTIONS_SINCE,
+    ORPHANED_RECORDS_SINCE,
+    REPLICA_CONDITIONS_SINCE,
+)
 from standfast.wire.reasons import NO_REASON, ReasonCode
 from standfast.wire.replica_agent import ReplicaState
 
@@ -50,9 +57,12 @@ from standfast.wire.replica_agent import ReplicaState
 def update_replica_sets(state: ClusterState, joiners: Collection[Joiner] = ()) -> ClusterState:
     """Bring all replica sets up to date after a log entry."""
     clones = index_replicated_clones(state.config)
-    if not clones and not state.replicas:
-        return state
-    for name in sorted(state.replicas.keys() - clones.keys()):  # its record would become outdated
+    known = set(state.replicas)
+    if (
+        joiners and state.protocol >= ORPHANED_RECORDS_SINCE
+    ):  # cluster.conf may have changed while they were off
+        known.update(ServiceName(one.name) for one in select_kind(state.store, REPLICATION) if one.value)
+    for name in sorted(known - clones.keys()):  # its record would become outdated
         kept = {other: replicas for other, replicas in state.replicas.items() if other != name}
         state = write_record(replace(state, replicas=kept), StoredRecord(REPLICATION, name))
     for name in clones:
@@ -153,7 +163,9 @@ def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
     elif replicas.is_electing and reports.keys() - {record.primary.node}:
         record = replace(record, is_sole=False)
     # A record that was read from a disk may be on that disk only.
-    is_stored = mark_majority(state, view.name, record) == replicas.record and replicas.version is not None
+    is_stored = (
+        update_electorates(state, view.name, record) == replicas.record and replicas.version is not None
+    )
     return state if is_stored else store_record(state, view.name, record)
 
 
@@ -221,6 +233,8 @@ def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
         election = elect_by_record(record, reports, accepts_loss=accepts_loss and not silent)
     if election.obstacle and expected:
         return Election((), ReasonCode.REPLICA_AWAITS_POSITIONS(nodes=join_nodes(expected)))
+    if record and state.protocol >= MANUAL_PROMOTIONS_SINCE:
+        return respect_manual_promotions(election, record, reports)
     return election
 
 

@@ -8,9 +8,9 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from standfast.cluster.entry import Joiner
-from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
+from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.deposed_primaries import update_deposed_nodes
-from standfast.cluster.replicas.promotion_rule import join_nodes
+from standfast.cluster.replicas.electorates import is_quorate_minority, update_electorates
 from standfast.cluster.replicas.replica_set import ReplicaSet, ReplicationRecord
 from standfast.cluster.replication.releases import encode_for_protocol
 from standfast.cluster.state import ClusterState
@@ -25,13 +25,10 @@ from standfast.cluster.store.durable_store import (
     put_record,
 )
 from standfast.cluster.store.store_replication import (
-    is_store_durable,
-    list_store_writers,
     write_record_if_changed,
 )
 from standfast.ids import NodeId, ServiceName
 from standfast.wire.protocol_versions import CLONES_SINCE
-from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
 def put_replica_set(state: ClusterState, name: ServiceName, replicas: ReplicaSet) -> ClusterState:
@@ -51,32 +48,8 @@ def may_write_record(state: ClusterState, view: CloneView) -> bool:
     With requires="quorum", that also applies to a minority that an operator has made quorate.
     """
     return not state.fence.victims or not (
-        state.ballot.table.arbiter or (view.requires_quorum and _is_quorate_minority(state))
+        state.ballot.table.arbiter or (view.requires_quorum and is_quorate_minority(state))
     )
-
-
-def find_majority_obstacle(state: ClusterState, replicas: ReplicaSet) -> Reason:
-    """Return why only a force may replace the record, or NO_REASON.
-
-    The absent nodes cannot learn that a minority has continued. Once they start, they elect by their older record.
-    """
-    if not (replicas.record and replicas.record.needs_majority and _is_quorate_minority(state)):
-        return NO_REASON
-    absent = (node.name for node in state.config.nodes if node.nodeid not in state.ballot.present)
-    return ReasonCode.REPLICA_AWAITS_MAJORITY(nodes=join_nodes(absent))
-
-
-def is_record_durable(state: ClusterState, replicas: ReplicaSet) -> bool:
-    """Return True if the last write of the record is on so many disks that every later election finds it."""
-    if replicas.record and replicas.record.needs_majority:
-        return _is_majority(state, list_store_writers(state, replicas.store_index))
-    return is_store_durable(state, replicas.store_index)
-
-
-def mark_majority(state: ClusterState, name: ServiceName, record: ReplicationRecord) -> ReplicationRecord:
-    """Return the record with the `needs_majority` that it gets if it is stored now."""
-    requires_quorum = index_replicated_clones(state.config)[name].requires_quorum
-    return replace(record, needs_majority=requires_quorum and not _is_quorate_minority(state))
 
 
 def store_record(
@@ -85,7 +58,7 @@ def store_record(
     """Write the next revision. With `overrides`, it also outranks the unknown records of absent nodes."""
     last = get_record(state.store, REPLICATION, name).version
     offset = max(record.epoch_offset, last.epoch - state.epoch, state.wall_s * 1000 if overrides else 0)
-    record = mark_majority(state, name, update_deposed_nodes(state, name, record))
+    record = update_electorates(state, name, update_deposed_nodes(state, name, record))
     record = replace(record, revision=record.revision + 1, epoch_offset=offset)
     text = encode_for_protocol(record, CLONES_SINCE, lossless=True).decode()  # the same in every release
     stored = StoredRecord(REPLICATION, name, permanent=text)
@@ -123,15 +96,6 @@ def load_record(state: ClusterState, name: ServiceName, joiners: Collection[Join
     is_verified = _is_newest_record(state, replicas, witnesses)
     replicas = replace(replicas, witnesses=tuple(sorted(witnesses)), is_verified=is_verified)
     return _mark_unverified_disks(put_replica_set(state, name, replicas), name)
-
-
-def _is_quorate_minority(state: ClusterState) -> bool:
-    return state.ballot.quorate and not _is_majority(state, state.ballot.present)
-
-
-def _is_majority(state: ClusterState, nodeids: Collection[NodeId]) -> bool:
-    """Count the votes in cluster.conf, because a restarted node knows no operator's override."""
-    return sum(node.votes if node.nodeid in nodeids else -node.votes for node in state.config.nodes) > 0
 
 
 def _is_newest_record(state: ClusterState, replicas: ReplicaSet, witnesses: Collection[NodeId]) -> bool:

@@ -11,10 +11,12 @@ from standfast.cluster.replicas.promotion_rule import (
     elect_by_comparison,
     elect_by_record,
     elect_without_fencing,
+    respect_manual_promotions,
 )
 from standfast.cluster.replicas.record_changes import apply_primary_report, change_setting, select_standbys
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported, ReplicationRecord
 from standfast.conf.policy_model import Replication, ReplicationPolicy
+from standfast.wire.control.replicas import Promotion
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.replica_agent import Branch, ReplicaReport, ReplicaState, StandbyLink
 
@@ -56,6 +58,19 @@ def test_failover_needs_the_final_positions_of_both_standbys(other, candidates):
         elect_by_record(RECORD, {"b": make_report(7), "c": other}, accepts_loss=False).candidates
         == candidates
     )
+
+
+@pytest.mark.parametrize(
+    ("history", "candidates"),
+    [((*FORKED, Branch("3", 7)), ("d",)), (FORKED, ("b", "c", "d"))],
+    ids=["promoted by hand", "only ahead"],
+)
+def test_copy_outside_the_record_wins_if_it_has_a_branch_of_its_own(history, candidates):
+    promotion = Promotion(term=1, node="a", time_s=0, timeline="1", position=5, is_forced=False)
+    record = replace(RECORD, promotions=(promotion,))
+    reports = dict.fromkeys("bc", make_report(7, history=FORKED)) | {"d": make_report(9, history=history)}
+    election = elect_by_record(record, reports, accepts_loss=False)
+    assert respect_manual_promotions(election, record, reports).candidates == candidates
 
 
 def test_failover_without_fencing_waits_for_a_standby_that_could_still_confirm():

@@ -1,0 +1,75 @@
+"""Decides which nodes must store the record of a database with requires="quorum", so that every election finds it.
+
+Operators can change quorum in ways that absent nodes never learn of. The record therefore names the votes by which
+it counts. Part of `apply`. See docs/dev/decisions/durable-detach.md.
+"""
+
+from collections.abc import Collection, Iterable
+
+from msgspec.structs import replace
+
+from standfast.cluster.replicas.clone_view import index_replicated_clones
+from standfast.cluster.replicas.promotion_rule import join_nodes
+from standfast.cluster.replicas.replica_set import Electorate, ReplicaSet, ReplicationRecord
+from standfast.cluster.state import ClusterState
+from standfast.cluster.store.store_replication import is_store_durable, list_store_writers
+from standfast.ids import NodeId, ServiceName
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
+
+
+def is_quorate_minority(state: ClusterState) -> bool:
+    """Return True if the members are quorate only because of an override, which ends with their daemons."""
+    return state.ballot.quorate and not _is_majority(state, state.ballot.present, [_build_electorate(state)])
+
+
+def find_majority_obstacle(state: ClusterState, replicas: ReplicaSet) -> Reason:
+    """Return why only a force may replace the record, or NO_REASON.
+
+    Absent nodes that have a majority of any of its electorates could elect by this record, without the later writes.
+    """
+    if not (replicas.record and replicas.record.electorates and state.ballot.quorate):
+        return NO_REASON
+    electorates = (*replicas.record.electorates, _build_electorate(state))
+    if _is_majority(state, state.ballot.present, electorates):
+        return NO_REASON
+    names = {name for electorate in electorates for name, _ in electorate}
+    absent = names.difference(map(state.name_of, state.ballot.present))
+    return ReasonCode.REPLICA_AWAITS_MAJORITY(nodes=join_nodes(absent))
+
+
+def is_record_durable(state: ClusterState, replicas: ReplicaSet) -> bool:
+    """Return True if the last write of the record is on so many disks that every later election finds it."""
+    if replicas.record and replicas.record.electorates:
+        return _is_majority(
+            state, list_store_writers(state, replicas.store_index), replicas.record.electorates
+        )
+    return is_store_durable(state, replicas.store_index)
+
+
+def update_electorates(
+    state: ClusterState, name: ServiceName, record: ReplicationRecord
+) -> ReplicationRecord:
+    """Return a clone's next record with its electorates. A minority's record, which needs a force, has none.
+
+    An earlier electorate stays until a majority of it has stored a record that names the later one.
+    """
+    replicas = state.replicas[name]
+    if not index_replicated_clones(state.config)[name].requires_quorum or is_quorate_minority(state):
+        return replace(record, electorates=())
+    is_forced = bool(find_majority_obstacle(state, replicas))
+    earlier = replicas.record.electorates if replicas.record and not is_forced else ()
+    electorates = (*(earlier[-1:] if replicas.is_durable else earlier), _build_electorate(state))
+    return replace(record, electorates=tuple(dict.fromkeys(electorates)))
+
+
+def _build_electorate(state: ClusterState) -> Electorate:
+    return tuple(sorted((node.name, node.votes) for node in state.config.nodes))
+
+
+def _is_majority(state: ClusterState, nodeids: Collection[NodeId], electorates: Iterable[Electorate]) -> bool:
+    """Return True if these nodes have more than half of the votes in each electorate."""
+    names = set(map(state.name_of, nodeids))
+    return all(
+        sum(votes if name in names else -votes for name, votes in electorate) > 0
+        for electorate in electorates
+    )
