@@ -12,7 +12,6 @@ from tests.contract.agents.postgresql_archive import (
     ModuleArchive,
     PlainArchive,
     await_archived,
-    is_supported_by_pgbackrest,
     list_spool,
     skip_pauses,
     write_segments,
@@ -34,8 +33,6 @@ from standfast.linux.process_table import read_start_time
 from standfast.wire.replica_agent import ConditionKind, ReplicaReport, ReplicaState
 
 pytestmark = MARKS
-
-NEEDS_PGBACKREST = pytest.mark.skipif(not is_supported_by_pgbackrest(), reason="no suitable pgBackRest")
 
 
 class RestoringArchive(PlainArchive):
@@ -59,7 +56,7 @@ def format_rows(count: int) -> str:
 
 @pytest.mark.parametrize(
     "kind",
-    [PlainArchive, ModuleArchive, AlwaysArchive, pytest.param(BackRestArchive, marks=NEEDS_PGBACKREST)],
+    [PlainArchive, ModuleArchive, AlwaysArchive, BackRestArchive],
 )
 def test_first_backup_restores_every_row_after_a_switchover_and_a_lost_primary(
     template: Path, kind: type[PlainArchive]
@@ -373,7 +370,6 @@ def test_copy_is_seeded_if_its_next_record_continues_in_a_hole_of_the_archive(te
         b.reach(ReplicaState.STREAMING)
 
 
-@NEEDS_PGBACKREST
 def test_seed_from_an_older_timeline_with_pgbackrest_and_a_tablespace(template: Path) -> None:
     archive = BackRestArchive()
     with open_copies(template, prepare=archive.prepare, has_volumes=True) as (a, b):

@@ -5,21 +5,22 @@ The database has the version in POSTGRESQL_BINDIR.
 """
 
 import shlex
-import shutil
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-import pytest
-from tests.contract.agents.postgresql_archive import is_supported_by_pgbackrest
 from tests.contract.agents.postgresql_copies import BINDIR
 from tests.postgresql.test_postgresql_cluster import ADDRESS, CONNINFO, Database
 from tests.postgresql.test_postgresql_restore import AS_POSTGRES, Site
 from tests.processes.agents.ocf_cluster import MARKS, OcfCluster, open_ocf_cluster
 from tests.support.daemon_calls import status_at
 from tests.support.lab_logs import report_log_files
-from tests.support.postgresql_versions import provide_new_bindir, read_major_version  # noqa: F401 - a fixture
+from tests.support.postgresql_versions import (
+    find_pgbackrest,
+    provide_new_bindir,  # noqa: F401 - a fixture
+    read_major_version,
+)
 
 from standfast.wire.control.replicas import ReplicaStatus
 
@@ -39,7 +40,7 @@ class Shop(Site):
     def __init__(self, cluster: OcfCluster, new_bindir: Path) -> None:
         super().__init__(Database(cluster))
         self.new_bindir, self.rows, self.discarded_times = new_bindir, 0, list[str]()
-        self.tool = f"{shutil.which('pgbackrest')} --config={self.share}/pgbackrest.conf --stanza=shop"
+        self.tool = f"{find_pgbackrest(BINDIR)} --config={self.share}/pgbackrest.conf --stanza=shop"
         self.configure_tool(BINDIR)
 
     def configure_tool(self, bindir: str) -> None:
@@ -310,7 +311,7 @@ def revert_upgrade(shop: Shop) -> None:
 def keep_upgrade(shop: Shop) -> None:
     shop.upgrade()
     shop.run("standfast replica confirm db --yes")
-    if is_supported_by_pgbackrest(str(shop.new_bindir)):
+    if find_pgbackrest(str(shop.new_bindir)) == find_pgbackrest(BINDIR):
         shop.configure_tool(str(shop.new_bindir))
         shop.run(f"{AS_POSTGRES} {shop.tool} stanza-upgrade", f"{AS_POSTGRES} {shop.tool} --type=full backup")
         shop.write()
@@ -320,8 +321,6 @@ def keep_upgrade(shop: Shop) -> None:
 @contextmanager
 def open_shop(new_bindir: Path) -> Iterator[Shop]:
     """Yield two nodes, of which the first runs the database outside the cluster."""
-    if not is_supported_by_pgbackrest():
-        pytest.skip(f"needs a pgBackRest that knows the server in {BINDIR}")
     with open_ocf_cluster("", 2, in_memory=True, agents=True) as cluster:
         shop = Shop(cluster, new_bindir)
         with report_log_files(shop.share, "*.log"):

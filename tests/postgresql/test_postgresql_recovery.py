@@ -13,7 +13,6 @@ from tests.contract.agents.postgresql_archive import (
     BackRestArchive,
     PlainArchive,
     await_archived,
-    is_supported_by_pgbackrest,
     write_segments,
 )
 from tests.contract.agents.postgresql_copies import (
@@ -275,8 +274,8 @@ def test_upgrade_keeps_the_volumes_and_archives_only_new_wal(
 def test_backup_tool_alone_recovers_the_writes_after_a_reverted_upgrade(
     template: Path, new_bindir: Path, kind: type[PlainArchive], name: str
 ) -> None:
-    if Path(BINDIR) == new_bindir or not is_supported_by_pgbackrest():
-        pytest.skip("needs a later version, and a pgBackRest that knows this one")
+    if Path(BINDIR) == new_bindir:
+        pytest.skip("needs a later version")
     with open_primary(template, set_absolute_socket, kind) as primary:
         copy, old, before = primary.copy, primary.copy.order.identity, dict(primary.copy.parameters)
         paths = {"bindir": str(new_bindir), "directory": str(copy.folder / name)}
@@ -352,8 +351,6 @@ def test_prepared_upgrade_is_deleted_only_in_a_later_term(template: Path, new_bi
 
 
 def test_backup_succeeds_before_the_agent_has_retried_a_repaired_archive(template: Path) -> None:
-    if not is_supported_by_pgbackrest():
-        pytest.skip("needs a pgBackRest that knows this version")
     with open_primary(template, kind=BackRestArchive) as primary:  # without a stanza, archiving fails
         copy = primary.copy
         (segment,) = write_segments(copy, 1)

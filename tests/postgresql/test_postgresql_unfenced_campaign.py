@@ -3,7 +3,6 @@
 from random import Random
 
 import pytest
-from tests.contract.agents.postgresql_archive import is_supported_by_pgbackrest
 from tests.postgresql.unfenced_faults import FAULTS
 from tests.postgresql.unfenced_lab import NODES, open_unfenced_lab
 from tests.processes.agents.ocf_cluster import MARKS
@@ -13,9 +12,9 @@ pytestmark = MARKS
 
 @pytest.mark.parametrize("seed", range(10))
 def test_failovers_lose_no_row_and_leave_the_archive_intact(seed: int) -> None:
-    rng, has_archive = Random(seed), is_supported_by_pgbackrest()
+    rng = Random(seed)
     with open_unfenced_lab() as site:
-        site.create_database(has_archive=has_archive)
+        site.create_database(has_archive=True)
         site.adopt_database()
         site.run(NODES[0], f"standfast service set postgresql replication={('degrade', 'strict')[seed % 2]}")
         primary = site.await_recovery()
@@ -29,5 +28,4 @@ def test_failovers_lose_no_row_and_leave_the_archive_intact(seed: int) -> None:
             primary = site.await_recovery()
             assert primary == successor, "the end of the fault has caused another failover"
             site.log(f"recovered with {len(site.read_acknowledgements())} rows")
-        if has_archive:
-            site.check_backup(primary)
+        site.check_backup(primary)

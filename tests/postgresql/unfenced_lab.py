@@ -19,6 +19,7 @@ from tests.corosync.storm_lab import need_corosync
 from tests.postgresql.test_postgresql_restore import AS_POSTGRES
 from tests.processes.agents.ocf_cluster import WAIT_S_MAX, OcfCluster
 from tests.support.lab_logs import report_lab_logs
+from tests.support.postgresql_versions import find_pgbackrest
 from tests.support.waiting import eventually
 from tests.torture.judge import Violation
 from tests.torture.nodes import LabNodes
@@ -47,7 +48,7 @@ class UnfencedLab(OcfCluster):
         self.address = ADDRESS  # at which the client finds the primary
         self.boot_scripts: dict[str, str] = {}  # by node; each runs before the daemon starts
         self.share = directory / "share"
-        self.tool = f"pgbackrest --config={self.share}/pgbackrest.conf --stanza=db"
+        self.tool = f"{find_pgbackrest(BINDIR)} --config={self.share}/pgbackrest.conf --stanza=db"
         self._acknowledged: list[tuple[str, int]] = []  # host and row
         self._journal_offset = 0
 

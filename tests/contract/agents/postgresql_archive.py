@@ -2,13 +2,13 @@
 
 import os
 import shutil
-import subprocess
 import time
+from functools import cached_property
 from pathlib import Path
 
 from tests.contract.agents.postgresql_copies import BINDIR, WAIT_S_MAX, Copy, run_as_postgres
 from tests.support.lab_logs import report_log_files
-from tests.support.postgresql_versions import read_major_version
+from tests.support.postgresql_versions import find_pgbackrest
 from tests.support.waiting import eventually
 
 
@@ -85,6 +85,10 @@ class PlainArchive:
 class BackRestArchive(PlainArchive):
     """A pgBackRest repository. Each copy has its own pg1-path, and pushes asynchronously."""
 
+    @cached_property
+    def program(self) -> str:
+        return find_pgbackrest(BINDIR)
+
     def prepare(self, copy: Copy) -> None:
         super().prepare(copy)
         options = {
@@ -103,7 +107,7 @@ class BackRestArchive(PlainArchive):
         )
 
     def list_settings(self) -> dict[str, str]:
-        program = "pgbackrest --stanza=db --config=$(dirname $PWD)/pgbackrest.conf"
+        program = f"{self.program} --stanza=db --config=$(dirname $PWD)/pgbackrest.conf"
         return {
             "archive_mode": "on",
             "archive_command": f"test ! -e {self.root}/down && {program} archive-push %p",
@@ -111,12 +115,12 @@ class BackRestArchive(PlainArchive):
         }
 
     def build_command(self, copy: Copy) -> tuple[str, ...]:
-        return ("pgbackrest", "--stanza=db", f"--config={copy.folder}/pgbackrest.conf")
+        return (self.program, "--stanza=db", f"--config={copy.folder}/pgbackrest.conf")
 
     @property
     def restore_command(self) -> str:
         options = f"--repo1-path={self.root}/wal --pg1-path={self.root}/restored --no-config"
-        return f"pgbackrest --stanza=db {options} archive-get %f %p"
+        return f"{self.program} --stanza=db {options} archive-get %f %p"
 
     def set_available(self, *, is_available: bool) -> None:
         if is_available:
@@ -136,7 +140,7 @@ class BackRestArchive(PlainArchive):
     def restore_backup(self, data: Path) -> None:
         options = (f"--repo1-path={self.root}/wal", f"--pg1-path={data}", f"--lock-path={self.root}/lock")
         run_as_postgres(
-            "pgbackrest", "--no-config", "--stanza=db", "--log-level-file=off", *options, "restore"
+            self.program, "--no-config", "--stanza=db", "--log-level-file=off", *options, "restore"
         )
 
 
@@ -160,14 +164,6 @@ class AlwaysArchive(PlainArchive):
             "archive_mode": "always",
             "archive_command": f"test -f {file} || {{ cp %p {file}.$$ && mv {file}.$$ {file}; }}",
         }
-
-
-def is_supported_by_pgbackrest(bindir: str = BINDIR) -> bool:
-    """Return whether the installed pgBackRest knows this version of PostgreSQL. Release 2.45 ends at 15."""
-    if not shutil.which("pgbackrest"):
-        return False
-    release = int(subprocess.check_output(["pgbackrest", "version"], text=True).split(".")[1])
-    return release >= {15: 41, 16: 47, 17: 54}.get(read_major_version(bindir), 57)
 
 
 def write_segments(primary: Copy, *rows: int) -> set[str]:
