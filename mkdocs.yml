@@ -68,6 +68,9 @@ nav:
       - reference/cluster-conf.md
       - reference/agents.md
       - reference/automatic-actions.md
+      - reference/service-details.md
+      - reference/fencing-details.md
+      - reference/cluster-details.md
       - reference/readiness-checks.md
       - reference/errors.md
       - reference/metrics.md
