@@ -72,3 +72,15 @@ def test_foreign_receiver_is_remembered_after_it_was_disconnected(template: Path
         assert "a foreign receiver" in report.problem
         os.utime(a.work / "foreign-receiver", (0, 0))
         a.wait_for(lambda report: report.has_passed_barrier)
+
+
+def test_setting_of_the_agents_database_does_not_hide_that_of_the_server(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        a.synchronize(b)
+        reconnect = "select pg_terminate_backend(pid) from pg_stat_activity where usename = 'standfast_agent'"
+        a.query("alter database postgres set synchronous_commit = on", reconnect)
+        a.query("alter system set synchronous_commit = local", "select pg_reload_conf()")
+        assert "synchronous_commit is local" in a.wait_for(lambda report: report.has_drifted).problem
+        a.query("alter system set synchronous_commit = 'True'", "select pg_reload_conf()")
+        a.wait_for(lambda report: report.has_passed_barrier and not report.has_drifted)

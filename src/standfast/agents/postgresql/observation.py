@@ -30,11 +30,16 @@ _OWN_SLOTS = (
     f"from pg_replication_slots where starts_with(slot_name, '{NAME_PREFIX}') and slot_type = 'physical'"
 )
 _VALID_SLOTS = f"array(select slot_name {_OWN_SLOTS} and wal_status is distinct from 'lost') as slots"
+# The value for other sessions. That of this one may come from its own database or role.
+_SYNCHRONOUS_COMMIT = """(select case when source not in ('database', 'user', 'database user') then setting
+    else coalesce((select regexp_replace(lower(setting), '^(true|yes|1)$', 'on') from pg_file_settings
+        where lower(name) = 'synchronous_commit' order by seqno desc limit 1), 'on') end
+    from pg_settings where name = 'synchronous_commit')"""
 _PRIMARY = f"""
     select {TIMELINE}, {_CONFIG_STATE},
         pg_current_wal_flush_lsn() - '0/0' as position,
         current_setting('synchronous_standby_names') as standby_names,
-        current_setting('synchronous_commit') as synchronous_commit,
+        {_SYNCHRONOUS_COMMIT} as synchronous_commit,
         extract(epoch from pg_conf_load_time()) as loaded_at,
         {_VALID_SLOTS},
         {ALL_SLOTS} as all_slots,
