@@ -304,14 +304,17 @@ def rename_database(config):
     )
 
 
-def test_rename_does_not_discard_the_record_while_the_primary_is_awaited():
+def rename_and_remove_node_1(config):
+    return replace(rename_database(config), nodes=config.nodes[1:])
+
+
+@pytest.mark.parametrize("edit", [rename_database, rename_and_remove_node_1])
+def test_rename_does_not_discard_the_record_while_the_primary_is_awaited(edit):
     world = build_world((0, KillDaemon(1, LATE)), nosync=("node2", "node3"))
     machine = world.machines[2]
     world.time.call_at(
         FAULT_MS + 25_000,
-        lambda: world.send_operator_request(
-            machine, world.operators.config_request(machine, rename_database)
-        ),
+        lambda: world.send_operator_request(machine, world.operators.config_request(machine, edit)),
     )
     state = run_and_sample(world)
     assert "no copy is running on node1" in str(state.outcomes[-1].text)

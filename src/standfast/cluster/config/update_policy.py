@@ -131,11 +131,11 @@ def _describe_missing_replicas(state: ClusterState, new: Cluster) -> Reason:
     for name, target in sorted(find_renames(state.config, new).items()):
         if name in before and target in after:
             view = CloneView(state, name)
-            missing = [
-                node for node in after[target].nodes if node in view.nodes and node not in view.running
-            ]
             record = state.replicas[name].record if name in state.replicas else None
-            if missing and (view.is_promoted or (record and record.primary.node not in view.copies)):
+            awaited = set(after[target].nodes) & set(view.nodes) if view.is_promoted else set()
+            if record and record.primary.node not in view.copies and record.primary.node in view.nodes:
+                awaited.add(record.primary.node)
+            if missing := [node for node in view.nodes if node in awaited and node not in view.running]:
                 return ReasonCode.TEXT(
                     text=f"{name} would have no primary after a rename, because no copy is running on "
                     f"{', '.join(missing)}; start all copies first, and check them with: standfast replica status"
