@@ -212,9 +212,10 @@ def test_long_recovery_begins_only_once_the_cluster_needs_the_copy(template: Pat
         a.give_order(is_replaceable=True)
         a.call("start")
         (a.work / "start-deferred").touch()  # a busy machine may have used up the time
-        a.reach(ReplicaState.RECOVERING)
+        recovering = a.reach(ReplicaState.RECOVERING)
         assert not (a.data / "postmaster.pid").exists()
-        a.reach(ReplicaState.STANDBY)  # no other copy was promoted in time
+        recovered = a.reach(ReplicaState.STANDBY)  # no other copy was promoted in time
+        assert recovering.history == recovered.history
         a.promote()
         assert a.query("select count(*) from big") == "20000"
         assert a.find_observer()

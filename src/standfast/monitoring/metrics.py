@@ -29,6 +29,7 @@ from standfast.wire.control.status_rows import collect_node_attributes, list_all
 from standfast.wire.endpoints import CheckOutcome, EndpointCondition
 from standfast.wire.health import Check, NodeCondition
 from standfast.wire.management.ricci import Daemon
+from standfast.wire.replica_agent import ReplicaState
 from standfast.wire.storage_overview import group_storage_items
 
 METRICS = {
@@ -250,7 +251,7 @@ def _build_replica_samples(status: Status, cluster: Mapping[str, str]) -> Iterat
                 yield "standfast_replica_lag_bytes", labels, copy.lag
             if copy.lag_s is not None:
                 yield "standfast_replica_lag_seconds", labels, copy.lag_s
-            if report is not None and report.history:
+            if report and report.history and (report.position or report.state is not ReplicaState.RECOVERING):
                 yield "standfast_replica_position_bytes", labels, report.position
                 yield "standfast_replica_replay_lag_bytes", labels, report.replay_lag
                 yield "standfast_replica_pending_restart", labels, len(report.pending_restart)

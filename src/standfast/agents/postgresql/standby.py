@@ -72,7 +72,9 @@ def converge_standby(instance: Instance, out: TextIO) -> ReplicaReport:
 def _report_recovery(instance: Instance, problem: str = "") -> ReplicaReport:
     rebuild = ReplicaState.SEEDING if instance.state.is_restored else ReplicaState.REWINDING
     state = rebuild if instance.state.is_rewound else ReplicaState.RECOVERING
-    return ReplicaReport(state=state, problem=problem)
+    # An election waits for a copy whose history shows a manual promotion.
+    history = () if instance.order.source else read_newest_history(instance)[-BRANCHES_MAX:]
+    return ReplicaReport(state=state, history=history, problem=problem)
 
 
 def defer_start(instance: Instance) -> bool:

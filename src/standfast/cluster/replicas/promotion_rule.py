@@ -97,14 +97,21 @@ def respect_manual_promotions(election: Election, record: ReplicationRecord, rep
 
     Somebody has promoted a copy by hand. The record knows nothing of its writes, which would otherwise be discarded.
     """
-    parent = record.promotions[-1].timeline if record.promotions else ""  # of the recorded primary's branch
-    candidates = {node: reports[node] for node in election.candidates}
-    unrecorded = [
-        node
-        for node, report in candidates.items()
-        if parent in (branch.name for branch in report.history[:-2])
-    ]
-    return _select_most_advanced(candidates, unrecorded) if unrecorded and not record.is_forced else election
+    if record.is_forced or not record.promotions or not election.candidates:
+        return election
+    parent = record.promotions[-1].timeline  # of the recorded primary's branch
+    unrecorded = {
+        node: report
+        for node, report in reports.items()
+        if report.identity == record.identity and any(branch.name == parent for branch in report.history[:-2])
+    }
+    if recovering := [node for node, report in unrecorded.items() if report.state is ReplicaState.RECOVERING]:
+        return Election((), ReasonCode.REPLICA_AWAITS_POSITIONS(nodes=join_nodes(recovering)))
+    required = [node for node, report in unrecorded.items() if has_final_position(report)]
+    found = _select_most_advanced(reports, required).candidates if required else election.candidates
+    if candidates := tuple(node for node in election.candidates if node in found):
+        return Election(candidates)
+    return Election((), ReasonCode.REPLICA_DIVERGED(nodes=join_nodes((*required, *election.candidates))))
 
 
 def join_nodes(nodes: Iterable[str]) -> str:

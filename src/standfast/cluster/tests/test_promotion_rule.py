@@ -61,14 +61,22 @@ def test_failover_needs_the_final_positions_of_both_standbys(other, candidates):
 
 
 @pytest.mark.parametrize(
-    ("history", "candidates"),
-    [((*FORKED, Branch("3", 7)), ("d",)), (FORKED, ("b", "c", "d"))],
-    ids=["promoted by hand", "only ahead"],
+    ("history", "state", "candidates"),
+    [
+        ((*FORKED, Branch("3", 7)), ReplicaState.STANDBY, ("d",)),
+        ((*FORKED, Branch("3", 7)), ReplicaState.RECOVERING, ()),
+        ((*FORKED, Branch("3", 6)), ReplicaState.STANDBY, ()),
+        (FORKED, ReplicaState.STANDBY, ("b", "c", "d")),
+        (FORKED, ReplicaState.RECOVERING, ("b", "c")),
+    ],
+    ids=["promoted by hand", "and recovering", "and diverged", "only ahead", "only recovering"],
 )
-def test_copy_outside_the_record_wins_if_it_has_a_branch_of_its_own(history, candidates):
+def test_copy_outside_the_record_wins_if_it_has_a_branch_of_its_own(history, state, candidates):
     promotion = Promotion(term=1, node="a", time_s=0, timeline="1", position=5, is_forced=False)
     record = replace(RECORD, promotions=(promotion,))
-    reports = dict.fromkeys("bc", make_report(7, history=FORKED)) | {"d": make_report(9, history=history)}
+    reports = dict.fromkeys("bc", make_report(7, history=FORKED)) | {
+        "d": make_report(9, history=history, state=state)
+    }
     election = elect_by_record(record, reports, accepts_loss=False)
     assert respect_manual_promotions(election, record, reports).candidates == candidates
 
