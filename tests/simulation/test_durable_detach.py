@@ -332,3 +332,15 @@ def test_cold_start_without_the_database_deletes_its_record():
     world.time.call_at(FAULT_MS + 100, edit_files)
     state = run_and_sample(world)
     assert [one.name for one in select_kind(state.store, REPLICATION) if one.value] == ["service:other"]
+
+
+def test_running_database_is_renamed_as_its_plan_says():
+    world = build_world()
+    machine = world.machines[2]
+    world.time.call_at(
+        FAULT_MS,
+        lambda: world.send_operator_request(
+            machine, world.operators.config_request(machine, rename_database)
+        ),
+    )
+    assert list(run_and_sample(world).replicas) == ["service:other"]

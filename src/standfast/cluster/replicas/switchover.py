@@ -1,6 +1,6 @@
 """Recognizes a planned demotion, which the copies may prepare while the primary still serves."""
 
-from standfast.cluster.replicas.clone_view import CloneView
+from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, is_primary, make_primary_name
 from standfast.conf.model import walk_resources
@@ -60,10 +60,8 @@ def list_departing_addresses(state: ClusterState, role: ServiceName) -> list[Ser
 
     Clients lose the server with whichever ends first. The next promotion still waits for both.
     """
-    if (
-        not state.replicas
-        or not is_primary(role)
-        or (clone := get_configured_name(role)) not in state.replicas
+    if not is_primary(role) or (clone := get_configured_name(role)) not in index_replicated_clones(
+        state.config
     ):
         return []
     view = CloneView(state, clone)
