@@ -1,6 +1,6 @@
 """Fence devices whose success cannot be verified, so that a check must not call them proven. No I/O is performed.
 
-Source: the agents of fence-agents 4.12.1; docs/operate/fencing.md has the results for each.
+Source: the agents of fence-agents 4.12.1; docs/reference/fencing-details.md has the results for each.
 """
 
 from standfast.conf.fencing.fence_agent_quirks import agent_name
