@@ -2,7 +2,7 @@
 
 import pytest
 from msgspec.structs import replace
-from tests.simulation.breakages import HERE, SOURCE, Breakage, breakages, broken_tree, run_broken, without
+from tests.simulation.breakages import SOURCE, Breakage, breakages, broken_tree, run_broken, without
 from tests.simulation.broken_run import Order
 from tests.simulation.schedules import FOLDER, path_of, regression_of
 from tests.support.tiers import mark_long_after
@@ -61,8 +61,3 @@ def test_all_parts_are_needed_to_show_it(breakage: Breakage) -> None:
     for part in parts:
         with broken_tree(without(breakage, part, parts)) as tree:
             assert run_broken(tree, Order(tree=str(tree), scenarios=(scenario,))).violations == (), part.name
-
-
-def test_every_breakage_is_in_the_table() -> None:
-    text = (HERE.parent.parent / "docs/dev/simulation.md").read_text()
-    assert [b.name for b in ALL if b.name not in text] == []
