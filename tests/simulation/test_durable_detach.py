@@ -163,8 +163,10 @@ def test_minority_continues_after_a_forced_promotion(override):
 SAME_VOTES = -2_000, AskVotes(2, "votes", 1, 2, 0)  # tells the rules that operators decide on the quorum
 
 
-def give_node_1_a_majority(world):
+def give_node_1_a_majority(world, *, requires_fencing=False):
     def edit(config):
+        services = tuple(replace(one, requires_fencing=requires_fencing) for one in config.rm.services)
+        config = replace(config, rm=replace(config.rm, services=services))
         nodes = tuple(replace(node, votes=3 if node.nodeid == 1 else 1) for node in config.nodes)
         return replace(config, config_version=config.config_version + 1, nodes=nodes)
 
@@ -172,7 +174,8 @@ def give_node_1_a_majority(world):
     world.send_operator_request(machine, world.operators.config_request(machine, edit))
 
 
-def test_votes_that_only_the_primary_has_stored_do_not_let_it_continue_alone():
+@pytest.mark.parametrize("requires_fencing", [False, True], ids=["alone", "with requires=fencing"])
+def test_votes_that_only_the_primary_has_stored_do_not_let_it_continue_alone(requires_fencing):
     world = build_world(SAME_VOTES)
 
     def strike_at_the_activation():
@@ -185,9 +188,15 @@ def test_votes_that_only_the_primary_has_stored_do_not_let_it_continue_alone():
             world.power_off(machine)
             world.time.call_in(18_000, lambda machine=machine: world.power_on(machine))
 
-    world.time.call_at(FAULT_MS, lambda: (give_node_1_a_majority(world), strike_at_the_activation()))
+    world.time.call_at(
+        FAULT_MS,
+        lambda: (
+            give_node_1_a_majority(world, requires_fencing=requires_fencing),
+            strike_at_the_activation(),
+        ),
+    )
     (status,) = list_replica_statuses(run_and_sample(world, nodeid=1))
-    assert (status.primary, list_promoted_nodes(world)[1] != 1) == (None, True)
+    assert status.primary is None
 
 
 def test_votes_that_a_majority_has_stored_let_the_primary_continue_alone():

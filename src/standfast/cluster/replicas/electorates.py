@@ -51,15 +51,19 @@ def update_electorates(
 ) -> ReplicationRecord:
     """Return a clone's next record with its electorates. A minority's record, which needs a force, has none.
 
-    An earlier electorate stays until a majority of it has stored a record that names the later one.
+    An earlier electorate stays until a majority of it has stored a record that names the later one. That also applies
+    if the clone now requires fencing, since the absent nodes may not know.
     """
-    replicas = state.replicas[name]
-    if not index_replicated_clones(state.config)[name].requires_quorum or is_quorate_minority(state):
-        return replace(record, electorates=())
+    replicas, current = state.replicas[name], _build_electorate(state)
     is_forced = bool(find_majority_obstacle(state, replicas))
     earlier = replicas.record.electorates if replicas.record and not is_forced else ()
-    electorates = (*(earlier[-1:] if replicas.is_durable else earlier), _build_electorate(state))
-    return replace(record, electorates=tuple(dict.fromkeys(electorates)))
+    is_settled = not earlier or (replicas.is_durable and earlier[-1] == current)
+    if is_quorate_minority(state) or (
+        is_settled and not index_replicated_clones(state.config)[name].requires_quorum
+    ):
+        return replace(record, electorates=())
+    kept = earlier[-1:] if replicas.is_durable else earlier
+    return replace(record, electorates=(*(one for one in kept if one != current), current))
 
 
 def _build_electorate(state: ClusterState) -> Electorate:
