@@ -1,6 +1,6 @@
 """Declares a command's options, arguments and help text, and defines what its function receives.
 
-@Command("standfast drain", Argument("<node>", "The node"), Option("-n, --plan", "Change nothing"))
+@Command("standfast node standby", Argument("<node>", "The node"), Option("-n, --plan", "Change nothing"))
 def drain_node(args: Invocation) -> int:
     ...  # reads args.node and args.plan
 """
@@ -169,10 +169,14 @@ class Invocation:
         return self.stdin is not None and self.stdin.isatty() and self.out.isatty()
 
     @property
+    def has_former_name(self) -> bool:
+        """Whether the command was called by a name that has since been renamed or superseded."""
+        return get_recommended_name(self.command_name) != self.command_name
+
+    @property
     def is_for_terminal(self) -> bool:
         """Whether a person reads the output, which is then free to change. The former command names keep theirs."""
-        name = self.command_name
-        return self.out.isatty() and not self.values.get("json") and get_recommended_name(name) == name
+        return self.out.isatty() and not self.values.get("json") and not self.has_former_name
 
     @property
     def is_brief(self) -> bool:

@@ -22,6 +22,7 @@ from standfast.command_line.declaration import (
 from standfast.command_line.table import (
     MAIN_PROGRAM,
     find_form,
+    get_canonical_name,
     get_primary_name,
     is_subcommand,
     list_subcommands,
@@ -37,7 +38,11 @@ class UnknownCommandError(UsageError):
 
 
 def run_program(name: str) -> int:
-    """Run a command with this process's arguments and streams, and return its exit status."""
+    """Run a command with this process's arguments and streams, and return its exit status.
+
+    A renamed command runs under its former name, because its callers expect that name's behavior.
+    """
+    name = get_canonical_name(name)
     return run_cli_main(
         name, lambda out, err: dispatch_command(name, sys.argv[1:], out, err, stdin=sys.stdin)
     )

@@ -142,7 +142,7 @@ def _check_value(given: GivenParameter, command: str) -> None:
         )
     if "/" in value and placeholder not in SLASH_PLACEHOLDERS:
         raise RemoteAccessError(f"{label} cannot contain a slash")
-    if value == "--":  # `standfast rollout` would take the following words for a program
+    if value == "--":  # `standfast cluster rollout` would take the following words for a program
         raise RemoteAccessError(f'{label} cannot be "--"')
 
 

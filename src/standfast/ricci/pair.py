@@ -26,7 +26,7 @@ from standfast.wire.management.pairing import format_fingerprint, format_pairing
 from standfast.wire.management.ricci import PORT
 from standfast.wire.paths import PREFIX_VARIABLE
 
-PROGRAM = "standfast pair"
+PROGRAM = "standfast node pair"
 AGENT = "standfast-ricci"  # its program, and its unit
 
 AgentStarter = Callable[[], str]

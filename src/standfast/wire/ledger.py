@@ -129,7 +129,7 @@ class RejectedNode(Struct, frozen=True, array_like=True):
 
 
 class LedgerLine(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One entry of the event log, with the event name and subject used by `standfast history`.
+    """One entry of the event log, with the event name and subject used by `standfast report --events`.
 
     `node` is where the event occurred, `operator` who requested it, and `told_by` its only observer ("" if all nodes
     saw it). It began unnoticed `silent_ms` earlier, or up to `unsure_ms` before that.

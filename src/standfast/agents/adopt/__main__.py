@@ -21,7 +21,7 @@ from standfast.command_line.declaration import Argument, Command, Invocation, Op
 from standfast.command_line.dispatch import dispatch_command, run_program
 from standfast.decoding import UnreadableError, collapse_to_line
 
-PROGRAM = "standfast adopt"
+PROGRAM = "standfast service adopt"
 LACKING, FAILED = 1, 2
 _LINE_CHARS_MAX = 1000
 

@@ -109,7 +109,7 @@ KINDS = (
 
 
 class AdoptOptions(Struct, frozen=True, kw_only=True):
-    """The options of `standfast adopt`. `data` lists additional directories that move with the service."""
+    """The options of `standfast service adopt`. `data` lists additional directories that move with the service."""
 
     server: str
     name: str = ""

@@ -21,7 +21,7 @@ from standfast.wire.control import monitoring
 from standfast.wire.management.ricci import PORT, STATUS_PORT
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
-PROGRAM = "standfast ports"
+PROGRAM = "standfast cluster ports"
 
 
 AGENT_PORTS = tuple(

@@ -15,7 +15,7 @@ from standfast.this_machine.node_settings import find_node_name
 from standfast.this_machine.required_programs import check_configured_programs
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
-PROGRAM = "standfast check"
+PROGRAM = "standfast config check"
 WARNINGS, ERRORS = 1, 2
 
 

@@ -28,7 +28,7 @@ from standfast.wire.protocol_versions import (
     POWER_PROBE_SINCE,
 )
 
-PROGRAM = "standfast version"
+PROGRAM = "standfast cluster version"
 FIRST = "0.1.0"
 FIRST_CONFIG_BYTES_MAX = 255 * 1024  # the file plus its parsed form, in one log entry
 LAST_VERSIONS = {  # by protocol

@@ -27,7 +27,7 @@ from standfast.wire.control.config import (
 from standfast.wire.control.protocol import Acknowledged, Answer, Failure, GetStatus, NodeState, Status
 from standfast.wire.gfs2_journals import list_journal_warnings
 
-PROGRAM = "standfast reconfigure"
+PROGRAM = "standfast config apply --full-stop"
 STATUS_S_MAX = 10.0
 
 

@@ -23,7 +23,7 @@ from standfast.wire.control.protocol import GetHistory, History, HistoryLine
 from standfast.wire.ledger import LedgerLine
 from standfast.wire.paths import AGENT_OUTPUT, make_failure_output_name, paths_under
 
-PROGRAM = "standfast history"
+PROGRAM = "standfast report --events"
 ANSWER_S_MAX = 10.0  # longest wait for the daemon
 SAME_MS = 3000  # maximum difference between two nodes' timestamps for one event
 LINES = 200

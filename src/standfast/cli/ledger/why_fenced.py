@@ -27,7 +27,7 @@ from standfast.text import (
 from standfast.wire.control.fencing import FenceRecord, VictimReport
 from standfast.wire.ledger import Gap, LedgerLine
 
-PROGRAM = "standfast why-fenced"
+PROGRAM = "standfast why --node"
 
 Loss = TypeVar("Loss", FenceRecord, VictimReport)
 

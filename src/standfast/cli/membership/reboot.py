@@ -19,7 +19,7 @@ from standfast.wire.control.protocol import GetStatus
 from standfast.wire.control.quorum_loss import describe_quorum_loss
 from standfast.wire.paths import PREFIX_VARIABLE
 
-PROGRAM = "standfast reboot"
+PROGRAM = "standfast node reboot"
 CANCEL_S = 10  # how long an operator at a terminal has to react to a warning
 
 

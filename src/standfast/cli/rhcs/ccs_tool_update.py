@@ -77,7 +77,7 @@ def list_edit_refusals(
     """Return the reasons why the running cluster would reject the edited `text`; () if no cluster is running.
 
     Call this before writing the file. Otherwise a rejected edit would stay in the file and take effect at the next
-    cold start. `save_hint` explains how to save the edit to a separate file for `standfast reconfigure`.
+    cold start. `save_hint` explains how to save the edit to a separate file for `standfast config apply --full-stop`.
     """
     try:
         status = ask(GetStatus())

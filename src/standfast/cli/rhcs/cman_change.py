@@ -26,7 +26,7 @@ from standfast.wire.control.protocol import (
     SetNodeVotes,
 )
 
-AFTER_LEAVE = "--after-leave"  # option of standfast down: stop only corosync
+AFTER_LEAVE = "--after-leave"  # option of standfast node stop: stop only corosync
 POLL_S = 0.1  # polling interval while the daemon exits
 
 

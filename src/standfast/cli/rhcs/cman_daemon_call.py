@@ -34,7 +34,7 @@ class StopError(Exception):
 class DaemonClient(Struct):
     """A client for the local daemon. `send` takes a request line and a timeout in seconds, and returns the answer lines.
 
-    `run` and `begin` execute `standfast up` or `standfast down` with options. `run` waits and returns "" or the
+    `run` and `begin` execute `standfast node start` or `standfast node stop` with options. `run` waits and returns "" or the
     error; `begin` does not wait. `has_corosync` means that corosync may have to be stopped after the daemon has
     left.
     """

@@ -41,7 +41,7 @@ from standfast.wire.control.rollout import (
 )
 from standfast.wire.health import ProblemKind, Severity
 
-PROGRAM = "standfast rollout"
+PROGRAM = "standfast cluster rollout"
 _PRIMARY_NAME = "standfast cluster rollout"
 LIMIT_S = 3600
 

@@ -202,7 +202,7 @@ class NodeRolloutRunner:
         elif rollout.boot != self._boot:
             self._stop(rollout, "the node rebooted before the result was recorded")
         elif rollout.order.unit:
-            pass  # `standfast rollout --after` records its exit
+            pass  # `standfast cluster rollout --after` records its exit
         elif note.status is None and note.boot == self._boot and is_command_running(note.pid):
             self._report_waiting(rollout, f"the command is still running (PID {note.pid})")
         elif is_begun:

@@ -19,7 +19,7 @@ from standfast.text import align_columns, match_node_name, replace_unprintable
 from standfast.wire.attributes import CLUSTER, AttributeKind
 from standfast.wire.control.protocol import GetStatus
 
-PROGRAM = "standfast attribute"
+PROGRAM = "standfast node attribute"
 _NAME = Argument("<name>", "The attribute's name")
 _NODE = Option("-m, --node <node>", "The node; by default this one")
 _DRY_RUN = Option("-n, --dry-run", "Show which services would move, and change nothing")

@@ -49,7 +49,7 @@ from standfast.text import match_node_name, replace_unprintable
 from standfast.wire.control.protocol import GetStatus, ServiceOperationResult
 from standfast.wire.operations import Code, Operation
 
-PROGRAM = "standfast move"
+PROGRAM = "standfast service move"
 
 
 @Command(
@@ -173,7 +173,7 @@ def _show_result(ask: DaemonRequestSender, args: Invocation, plan: ControlPlan, 
     (answer,) = result.answers
     if args.json:
         args.print_line(json.encode(answer).decode())
-    is_released_name = args.command_name == PROGRAM  # its messages are those of clusvcadm
+    is_released_name = args.has_former_name  # its messages are those of clusvcadm
     is_explained = args.is_for_terminal and not is_success(answer)
     status = show_answer(
         "clusvcadm" if is_released_name else args.command_name,

@@ -22,7 +22,7 @@ from standfast.this_machine.new_file import check_destination, write_new_file
 from standfast.wire.ledger import DAY_MS
 from standfast.wire.paths import PREFIX_VARIABLE
 
-PROGRAM = "standfast support"
+PROGRAM = "standfast report --bundle"
 COLUMNS = 110
 
 

@@ -6,6 +6,8 @@ import random
 import re
 import subprocess
 import sys
+from importlib import import_module
+from inspect import getsource
 
 import pytest
 
@@ -17,6 +19,7 @@ from standfast.command_line.table import (
     SECTIONS,
     SUPERSEDED,
     UNLISTED_SECTIONS,
+    get_module_name,
     get_recommended_name,
     list_subcommands,
 )
@@ -69,6 +72,12 @@ def test_both_names_select_one_declaration_and_appear_in_its_errors(released: st
     assert f"usage: standfast {released}" in text
     assert run(f"{primary} --no-such-option")[0] == status
     assert run(f"{primary} --no-such-option")[2].startswith(f"standfast {primary}: unknown option")
+
+
+@pytest.mark.parametrize("released", RENAMED)
+def test_module_of_a_renamed_command_declares_the_primary_name(released: str) -> None:
+    module = import_module(get_module_name(f"standfast {released}"))
+    assert not re.search(rf'(PROGRAM = |Command\(\s*)"standfast {released}["\s]', getsource(module))
 
 
 def test_help_lists_released_names_only_on_request() -> None:

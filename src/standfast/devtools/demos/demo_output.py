@@ -177,7 +177,7 @@ def fetch_history(node: Node) -> tuple[HistoryLine, ...]:
 
 
 def parse_history(text: str) -> tuple[HistoryLine, ...]:
-    """Return the events in the output of `standfast history --json`."""
+    """Return the events in the output of `standfast report --events --json`."""
     return from_json(text, _History, bytes_max=2 * LINE_BYTES_MAX).lines
 
 

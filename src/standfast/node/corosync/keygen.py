@@ -17,7 +17,7 @@ from standfast.node.corosync.running_corosync import find_corosync_process, read
 from standfast.this_machine.node_settings import find_node_name
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
-PROGRAM = "standfast keygen"
+PROGRAM = "standfast cluster keygen"
 
 
 @Command(

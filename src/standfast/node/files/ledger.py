@@ -30,7 +30,7 @@ from standfast.wire.ledger import (
 )
 
 LEDGER_BYTES_MAX = 50 * 1024 * 1024  # total size limit; crash loops are folded, then the oldest files removed
-_MODE = 0o755  # world-readable, since `standfast history` shows the same to any local user
+_MODE = 0o755  # world-readable, since `standfast report --events` shows the same to any local user
 
 logger = logging.getLogger(__name__)
 

@@ -23,7 +23,7 @@ from standfast.this_machine.facts import describe_resource_agents
 from standfast.this_machine.start_obstacles import Obstacle, find_start_obstacles
 from standfast.wire.attributes import NodeAttribute
 
-PROGRAM = "standfast place"
+PROGRAM = "standfast forecast --file"
 NOT_XML, WRONG_OPTION, INVALID, NO_FILE = 1, 2, 3, 255
 _LABELS = {Score.BEST: "best", Score.BETTER: "allowed", Score.GOOD: "outside", Score.ILLEGAL: "illegal"}
 

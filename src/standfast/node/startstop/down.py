@@ -42,7 +42,7 @@ from standfast.wire.control.quorum_loss import (
 )
 from standfast.wire.paths import PREFIX_VARIABLE
 
-PROGRAM = "standfast down"
+PROGRAM = "standfast node stop"
 BOOT_ID_VARIABLE = "STANDFAST_BOOT_ID"
 END_S_MAX = 60.0  # timeout for the daemon's exit after it has left the cluster
 POLL_S = 0.3  # interval between checks for services that are still stopping
@@ -90,8 +90,8 @@ def main(args: Invocation) -> int:
                 "this node is not in maintenance mode; run: standfast cluster maintenance on",
                 code="not-in-maintenance",
             )
-        # A shutdown of the machine runs this as PROGRAM, and cannot be refused.
-        if args.command_name != PROGRAM and not (args.force or args.after_leave or args.if_leaving):
+        # A shutdown of the machine runs this as `down`, and cannot be refused.
+        if not (args.has_former_name or args.force or args.after_leave or args.if_leaving):
             check_local_departure(args)
         steps.reporter.report_title("Stopping services" if args.services_only else "Stopping cluster")
         stop = _NodeStopSequence(args, paths, boot_id, steps)
@@ -103,8 +103,7 @@ def main(args: Invocation) -> int:
             stop.deactivate_units(daemon_call.MANAGER_UNIT, daemon_call.MEMBERSHIP_UNIT)
         return result
 
-    is_brief = args.is_brief and args.command_name != PROGRAM  # the RHCS commands run it by this name
-    return run_steps(work, INTERRUPTED, as_json=args.json, out=args.out, err=args.err, is_brief=is_brief)
+    return run_steps(work, INTERRUPTED, as_json=args.json, out=args.out, err=args.err, is_brief=args.is_brief)
 
 
 def _review_stop(args: Invocation, paths: NodePaths) -> None:

@@ -13,7 +13,7 @@ from standfast.node.startstop.steps import StepRunner, run_steps
 from standfast.quantities import parse_timeout_s
 from standfast.wire.paths import PREFIX_VARIABLE
 
-PROGRAM = "standfast up"
+PROGRAM = "standfast node start"
 INTERRUPTED = (
     "interrupted; anything already started keeps running and joins when it can: check it with standfast "
     "status, resume waiting with standfast node start, or stop it with standfast node stop"
@@ -68,9 +68,8 @@ def main(args: Invocation) -> int:
         return result
 
     work = prepare if args.prepare else start
-    is_brief = args.is_brief and args.command_name != PROGRAM  # the RHCS commands run it by this name
     exit_status = run_steps(
-        work, INTERRUPTED, as_json=args.json, out=args.out, err=args.err, is_brief=is_brief
+        work, INTERRUPTED, as_json=args.json, out=args.out, err=args.err, is_brief=args.is_brief
     )
     if not args.json:
         args.out.writelines(f"Next: {text}\n" for text in advice if text)

@@ -30,7 +30,7 @@ class UpdateConfig(Struct, frozen=True, tag="update"):
 
 
 class CheckConfig(Struct, frozen=True, tag="check-config"):
-    """Validate a cluster.conf on this node, as `standfast check` does. `name` is the file name for messages.
+    """Validate a cluster.conf on this node, as `standfast config check` does. `name` is the file name for messages.
 
     Only commands of earlier releases send this. The response is always a Failure, after which they validate the file
     themselves.

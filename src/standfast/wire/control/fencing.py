@@ -66,7 +66,7 @@ def build_skipped_result(reason: str) -> tuple[Proof, str]:
 
 
 class NodeFencePath(Struct, frozen=True, kw_only=True):
-    """A row of `standfast fence test --json`: the result for one device of the named node."""
+    """A row of `standfast fence check --file --json`: the result for one device of the named node."""
 
     node: str
     path: FencePath

@@ -53,7 +53,7 @@ class Greeting(Struct, frozen=True, tag="greeting", kw_only=True):
 
 
 class Pair(Struct, frozen=True, tag="pair"):
-    """Request pairing with the code that `standfast pair` printed on the node. `console` is a display name.
+    """Request pairing with the code that `standfast node pair` printed on the node. `console` is a display name.
 
     `proof` is `pairing.console_proof`: the code itself is never sent.
     """

@@ -63,14 +63,14 @@ def format_policy(cluster: Cluster) -> str:
 
 
 def has_rule_conflicts(cluster: Cluster) -> bool:
-    """Return True if `standfast check` finds a contradiction among the rules."""
+    """Return True if `standfast config check` finds a contradiction among the rules."""
     return any(check_rule_conflicts(parse("cluster.conf", format_policy(cluster).encode()).root, cluster))
 
 
 def _retry_until_valid(
     edit: Callable[[Cluster, Random, str], Cluster], cluster: Cluster, rng: Random, tag: str
 ) -> Cluster:
-    """Repeat a random edit until `standfast check` finds no contradiction in its result."""
+    """Repeat a random edit until `standfast config check` finds no contradiction in its result."""
     while True:
         edited = edit(cluster, rng, tag)
         if not has_rule_conflicts(edited):

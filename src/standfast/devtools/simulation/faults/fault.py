@@ -59,7 +59,7 @@ class KillAllDaemons(Struct, frozen=True, tag=True):
 
 
 class ForceDown(Struct, frozen=True, tag=True):
-    """`standfast down --force` kills a daemon and its servers, and leaves the mounts; `up` follows `away_ms` later."""
+    """`standfast node stop --force` kills a daemon and its servers, and leaves the mounts; `up` follows `away_ms` later."""
 
     nodeid: NodeId
     away_ms: int
