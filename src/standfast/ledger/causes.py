@@ -135,10 +135,10 @@ def _find_direct_cause(line: LedgerLine, lines: Sequence[LedgerLine], at: int) -
     recorded = _resolve_cause(line, lines, at)
     if not line.event.startswith("fence.") or (recorded is not None and _explains_fencing(lines[recorded])):
         return recorded
-    # The node has rejoined, or was absent when the cluster started.
-    return find_last_index(
-        lines, at, lambda one: one.event in ("member.lost", "fence.awaited") and one.subject == line.subject
-    )
+    # The node has rejoined, or was absent when the cluster started. An absence that had ended by then is no cause.
+    events = ("member.lost", "fence.awaited", *(["member.online"] if line.event == "fence.awaited" else ()))
+    last = find_last_index(lines, at, lambda one: one.event in events and one.subject == line.subject)
+    return None if last is None or lines[last].event == "member.online" else last
 
 
 def _explains_fencing(line: LedgerLine) -> bool:

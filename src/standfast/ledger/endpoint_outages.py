@@ -17,13 +17,14 @@ def add_endpoint_outages(
     """Return the outages with those of endpoints, ordered by start time. Adjoining ones become one."""
     if not (added := list(_iter_endpoint_outages(lines))):
         return outages
-    merged: list[Interruption] = []
+    groups: list[list[Interruption]] = []  # the first of each group has the end and the cause of them all
     for outage in sorted((*outages, *added), key=attrgetter("service", "from_ms")):
-        if merged and _continues(merged[-1], outage):
-            merged[-1] = _join_outages(merged[-1], outage)
+        if groups and _continues(group := groups[-1], outage):
+            group[0] = _extend_outage(group[0], outage)
+            group.append(outage)
         else:
-            merged.append(outage)
-    return tuple(sorted(merged, key=attrgetter("from_ms", "service")))
+            groups.append([outage])
+    return tuple(sorted(map(_collect_lines, groups), key=attrgetter("from_ms", "service")))
 
 
 def _iter_endpoint_outages(lines: Sequence[LedgerLine]) -> Iterator[Interruption]:
@@ -58,20 +59,27 @@ def _end_planned_part(outage: Interruption, at_ms: int) -> Interruption:
     return replace(outage, lines=(*outage.lines, replace(outage.first, at_ms=at_ms, silent_ms=0, outcome="")))
 
 
-def _continues(earlier: Interruption, later: Interruption) -> bool:
+def _continues(group: Sequence[Interruption], later: Interruption) -> bool:
+    earlier = group[0]
     return (
         earlier.service == later.service
         and (earlier.until_ms is None or later.from_ms <= earlier.until_ms)
-        and any(line.event == ENDPOINT_FAILED for line in (later.first, *earlier.lines))
+        and (len(group) > 1 or any(line.event == ENDPOINT_FAILED for line in (later.first, *earlier.lines)))
     )
 
 
-def _join_outages(earlier: Interruption, later: Interruption) -> Interruption:
+def _extend_outage(earlier: Interruption, later: Interruption) -> Interruption:
     if earlier.first.event == ENDPOINT_FAILED and later.first.event in FAILURE_EVENTS - {ENDPOINT_FAILED}:
         earlier = _add_monitor_cause(earlier, later)
     last = max(later, earlier, key=lambda one: (one.until_ms is None, one.until_ms or 0))
-    lines = sorted({id(one): one for one in (*earlier.lines, *later.lines)}.values(), key=attrgetter("at_ms"))
-    return replace(earlier, until_ms=last.until_ms, target=last.target, lines=tuple(lines))
+    return replace(earlier, until_ms=last.until_ms, target=last.target)
+
+
+def _collect_lines(group: Sequence[Interruption]) -> Interruption:
+    if len(group) == 1:
+        return group[0]
+    lines = {id(line): line for outage in group for line in outage.lines}
+    return replace(group[0], lines=tuple(sorted(lines.values(), key=attrgetter("at_ms"))))
 
 
 def _add_monitor_cause(outage: Interruption, failure: Interruption) -> Interruption:

@@ -154,8 +154,10 @@ def _matches_event(line: LedgerLine, event: str, subject: str) -> bool:
 
 def find_last_alive_ms(loss: LedgerLine, lines: Sequence[LedgerLine]) -> int | None:
     """Return the last evidence that a lost node was running after its peers' last contact with it."""
-    starts = lines[bisect_right(lines, loss.at_ms, key=lambda line: line.at_ms) :]
-    back = next((line for line in starts if _matches_event(line, DAEMON_STARTED, loss.subject)), None)
+    later = (
+        lines[n] for n in range(bisect_right(lines, loss.at_ms, key=lambda line: line.at_ms), len(lines))
+    )
+    back = next((line for line in later if _matches_event(line, DAEMON_STARTED, loss.subject)), None)
     if back is None or not back.took_ms or back.at_ms - back.took_ms <= loss.at_ms - loss.silent_ms:
         return None
     return back.at_ms - back.took_ms

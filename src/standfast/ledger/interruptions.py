@@ -1,5 +1,6 @@
 """Derives the outages of each service from the event log."""
 
+from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from operator import attrgetter
@@ -467,7 +468,7 @@ class _OutageTracker:
             self._end_outage(state.begun, line, state.woke_ms, node)
 
     def _end_outage(self, begun: Interruption, line: ledger.LedgerLine, until_ms: int, target: str) -> None:
-        lines = begun.lines if begun.lines[-1] is line else (*begun.lines, line)
+        lines = tuple(begun.lines) if begun.lines[-1] is line else (*begun.lines, line)
         from_ms = min(begun.from_ms, until_ms)
         late_ms = max(begun.less_ms, _compute_stop_wait_ms(begun))
         if (
@@ -475,10 +476,10 @@ class _OutageTracker:
             and get_reason(line).code is ReasonCode.FOUND_RUNNING
         ):
             late_ms += until_ms - begun.lines[-1].at_ms  # its daemon exited before the stop took effect
-        for period in self._maintenance if begun.first.event in ("member.lost", ledger.WOKE) else ():
+        count = bisect_right(self._maintenance, from_ms, key=attrgetter("from_ms"))
+        if count and begun.first.event in ("member.lost", ledger.WOKE):
             # An operator may have moved the service away from that node.
-            if period.from_ms <= from_ms:
-                late_ms = max(late_ms, (period.until_ms or until_ms) - from_ms)
+            late_ms = max(late_ms, (self._maintenance[count - 1].until_ms or until_ms) - from_ms)
         less_ms = min(late_ms + estimate_unreported_uptime_ms(lines, self._signs), until_ms - from_ms)
         told = replace(begun, from_ms=from_ms, until_ms=until_ms, target=target, lines=lines, less_ms=less_ms)
         self._ended.append(told)

@@ -9,7 +9,7 @@ from operator import attrgetter
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.ledger.line_fields import get_fence_outcome
+from standfast.ledger.line_fields import get_fence_outcome, select_period
 from standfast.wire.ledger import DAEMON_STARTED, DAEMONLESS, MISSED, STOPPED_ALONE, WOKE, LedgerLine
 
 SOON_MS = 1000  # losses are logged within this time after quorum returns
@@ -43,6 +43,9 @@ class LastAliveIndex:
         self._begun: dict[str, list[int]] = defaultdict(list)  # starts of each service
         self._woke: dict[str, list[LedgerLine]] = defaultdict(list)
         reports: dict[tuple[str, int], list[LedgerLine]] = defaultdict(list)  # by reporter and time
+        self._silent_ms_max = max(
+            (line.silent_ms for line in lines if line.event in (WOKE, MISSED)), default=0
+        )
         self._missed = _index_contact_losses(lines)
         self._missed_until_ms = {  # for each loss of contact, when it and all earlier ones had expired
             node: list(accumulate((loss.until_ms for loss in losses), max))
@@ -99,7 +102,8 @@ class LastAliveIndex:
 
     def _allow_for_second_round(self, node: str, end: ServiceEndTime) -> ServiceEndTime:
         """Widen the uncertainty if a rebooted node restarted corosync's consensus timeout, which delays all losses."""
-        for missed in self._prolonged.get(node, ()):
+        near_ms = self._silent_ms_max + SOON_MS
+        for missed in select_period(self._prolonged[node], end.at_ms - near_ms, end.at_ms + near_ms):
             if abs(end.at_ms - missed.at_ms) <= missed.silent_ms + SOON_MS:
                 return ServiceEndTime(end.at_ms, end.unsure_ms + missed.silent_ms)
         return end
@@ -129,9 +133,10 @@ class LastAliveIndex:
         again_ms = _find_next_time(self._begun[service], assumed.at_ms)
         limits_ms = (back.at_ms if back else None, again_ms)
         if stop_ms is not None and all(ms is None or stop_ms <= ms for ms in limits_ms):
-            stood_ms = [w.at_ms - w.silent_ms for w in self._woke[node] if from_ms <= w.at_ms <= stop_ms]
-            return ServiceEndTime(min(stood_ms, default=stop_ms), 0)
-        stood_still = any(w.at_ms - w.silent_ms <= assumed.at_ms <= w.at_ms for w in self._woke[node])
+            stalls = select_period(self._woke[node], from_ms, stop_ms)
+            return ServiceEndTime(min((w.at_ms - w.silent_ms for w in stalls), default=stop_ms), 0)
+        stalls = select_period(self._woke[node], assumed.at_ms, assumed.at_ms + self._silent_ms_max)
+        stood_still = any(w.at_ms - w.silent_ms <= assumed.at_ms for w in stalls)
         if back is None or not back.unsure_ms or stood_still:
             return assumed
         first = starts[place]

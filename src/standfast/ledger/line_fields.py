@@ -1,6 +1,8 @@
 """Reads the values of an event log line from its fields, or from its text if an earlier release wrote it."""
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
+from operator import attrgetter
 
 from standfast.ledger.legacy import text as legacy_text
 from standfast.wire.ledger import LedgerLine, Requester, RequestKind
@@ -130,3 +132,9 @@ def find_start_node(lines: Sequence[LedgerLine], service: str, at_ms: int, text:
     if nearest := min(starts, key=lambda line: abs(line.at_ms - at_ms), default=None):
         return nearest.node
     return "" if any(line.has_fields for line in lines) else legacy_text.parse_service_node(text)
+
+
+def select_period(lines: Sequence[LedgerLine], from_ms: int, until_ms: int) -> Sequence[LedgerLine]:
+    """Return those of the ordered lines whose time is from `from_ms` to `until_ms`, inclusive."""
+    get_time = attrgetter("at_ms")
+    return lines[bisect_left(lines, from_ms, key=get_time) : bisect_right(lines, until_ms, key=get_time)]

@@ -4,7 +4,7 @@ An outage begins with its root cause. A recorded wait takes over for as long as 
 a planned outage into unplanned time, and an operator's disable does the opposite.
 """
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from heapq import merge
@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from standfast.conf.instances import get_configured_name, is_copy
 from standfast.ids import ServiceName
 from standfast.ledger.causes import FULL_STOP_ENDS, NODE_RETURNS, OPERATOR_EVENTS
-from standfast.ledger.line_fields import get_expelling_service, get_reason
+from standfast.ledger.line_fields import get_expelling_service, get_reason, select_period
 from standfast.ledger.sentences import describe_failure, describe_root_cause, get_requester
 from standfast.ledger.service_state import FAILURE_EVENTS, STATES, Interruption
 from standfast.ledger.unknown_time import UNSURE_MS
@@ -158,10 +158,10 @@ class OutageDivider:
         self, outage: Interruption, base: OutageShare, root: LedgerLine, until_ms: int
     ) -> Iterator[_Turn]:
         names = sorted({line.subject for line in outage.lines})  # a renamed service has two
-        waits = (_select_period(self._waits.get(name, ()), outage.first.at_ms, until_ms) for name in names)
+        waits = (select_period(self._waits.get(name, ()), outage.first.at_ms, until_ms) for name in names)
         lost = root.subject if root.event == "member.lost" else ""
         stopped_ms, before = outage.from_ms, outage.first
-        power_losses = _select_period(self._power_losses, outage.first.at_ms, until_ms)
+        power_losses = select_period(self._power_losses, outage.first.at_ms, until_ms)
         for line in merge(outage.lines[1:], *waits, power_losses, key=_get_time):
             if line.event == DAEMON_STARTED:
                 # If all nodes lost power during the stop, nobody has recorded that for the service.
@@ -189,7 +189,7 @@ class OutageDivider:
         """Describe the time after a fault. A failed stop waits for an operator, unless it gets its node fenced."""
         if line.event != "service.failed":
             return _describe_fault(line)
-        losses = _select_period(self._faults.get(line.node, ()), line.at_ms, until_ms)
+        losses = select_period(self._faults.get(line.node, ()), line.at_ms, until_ms)
         is_fenced = line.subject in map(get_expelling_service, losses)
         return f"waiting for {'fencing' if is_fenced else 'an operator'} after {describe_failure(line)}"
 
@@ -215,10 +215,11 @@ class OutageDivider:
             if awaited == lost:
                 return _Turn(at_ms, base)
             # The log stalls from a node's failure until its loss is detected, and so the wait is recorded late.
-            for loss in _select_period(faults, at_ms - UNSURE_MS, at_ms):
+            for loss in select_period(faults, at_ms - UNSURE_MS, at_ms):
                 at_ms = min(at_ms, max(stopped_ms, loss.at_ms - loss.silent_ms))
-        later = _select_period(self._waits[line.subject], line.at_ms + 1, until_ms)
-        end_ms = later[0].at_ms if later else until_ms
+        waits = self._waits[line.subject]
+        following = bisect_right(waits, line.at_ms, key=_get_time)
+        end_ms = min(waits[following].at_ms, until_ms) if following < len(waits) else until_ms
         if line.wait == WaitKind.MAINTENANCE and is_copy(line.subject):
             # Maintenance delays nothing if the copy's node is still unavailable at its end.
             if obstacle := self._find_node_obstacle(line.subject.rpartition("@")[2], end_ms):
@@ -228,12 +229,8 @@ class OutageDivider:
         if line.wait in _PLANNED_WAITS | _UNPLANNED_WAITS:
             is_planned = line.wait in _PLANNED_WAITS
         elif is_planned:
-            is_planned = not _select_period(faults, line.at_ms, end_ms)
+            is_planned = not select_period(faults, line.at_ms, end_ms)
         return _Turn(at_ms, OutageShare(f"waiting {line.text}", is_planned))
-
-
-def _select_period(lines: Sequence[LedgerLine], from_ms: int, until_ms: int) -> Sequence[LedgerLine]:
-    return lines[bisect_left(lines, from_ms, key=_get_time) : bisect_right(lines, until_ms, key=_get_time)]
 
 
 def _find_last_event(lines: Sequence[LedgerLine], at_ms: int) -> str:

@@ -1,5 +1,6 @@
 """Builds the data of `standfast report`: outages and their causes, fencings, and operator changes."""
 
+from bisect import bisect_left
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import pairwise
 
@@ -259,7 +260,10 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
     services = _list_known_services(lines, until_ms, service)
     listed = services | {one.service for one in found}
     divider = OutageDivider(lines)
-    power_losses = [one for one in outages if one.first.event == DAEMON_STARTED]
+    power_losses: dict[str, list[Interruption]] = {}
+    for outage in outages:
+        if outage.first.event == DAEMON_STARTED:
+            power_losses.setdefault(outage.service, []).append(outage)
     degraded = (
         _build_degradation(one, divider, lines, until_ms)
         for one in find_shortfalls(told, lines)
@@ -365,13 +369,11 @@ def _overlaps(period: Interruption | Shortfall, since_ms: int, until_ms: int) ->
     return period.from_ms <= until_ms and (period.until_ms is None or period.until_ms >= since_ms)
 
 
-def _is_within_power_loss(shortfall: Shortfall, outages: Iterable[Interruption]) -> bool:
+def _is_within_power_loss(shortfall: Shortfall, outages: Mapping[str, Sequence[Interruption]]) -> bool:
     """Return True if the copies that seem to have run may have lost power before the period began."""
-    return any(
-        one.service == get_outage_subject(shortfall.missing.service)
-        and one.from_ms - one.unsure_ms <= shortfall.from_ms <= one.from_ms
-        for one in outages
-    )
+    own = outages.get(get_outage_subject(shortfall.missing.service), ())
+    following = bisect_left(own, shortfall.from_ms, key=lambda one: one.from_ms)
+    return any(one.from_ms - one.unsure_ms <= shortfall.from_ms for one in own[following : following + 1])
 
 
 def _build_degradation(

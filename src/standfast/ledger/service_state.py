@@ -1,5 +1,7 @@
 """The state of one service at a position in the event log: running on a node, or down."""
 
+from collections.abc import Sequence
+
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -38,7 +40,7 @@ class Interruption(Struct, frozen=True, kw_only=True):
     source: str  # the node before the outage; `target` is the node after it; "" for none
     target: str
     first: LedgerLine
-    lines: tuple[LedgerLine, ...]
+    lines: Sequence[LedgerLine]
     unsure_ms: int = 0
     less_ms: int = 0
 
@@ -102,9 +104,12 @@ def mark_running(known: State | None, line: LedgerLine) -> ServiceUp:
 
 
 def mark_interrupted(state: State | None, line: LedgerLine) -> ServiceDown:
-    """Return the state after an event that begins or continues an outage."""
+    """Return the state after an event that begins or continues an outage. `state` must not be used again."""
     if isinstance(state, ServiceDown):
-        begun = replace(state.begun, lines=(*state.begun.lines, line))
+        # A start that keeps failing adds thousands of events, which must not be copied each time.
+        lines = state.begun.lines if isinstance(state.begun.lines, list) else list(state.begun.lines)
+        lines.append(line)
+        begun = replace(state.begun, lines=lines)
         if state.begun.first.event == FAILED_ALONE and line.event == "service.recoverable":
             begun = replace(begun, first=line, lines=(line,))  # the replicated report of the same failure
         return replace(state, begun=begun, is_assumed=False)

@@ -67,9 +67,7 @@ def _list_candidate_periods(
     """Yield periods that may overlap, those with the most specific reason first."""
     for freeze in find_freezes(lines):
         yield UnknownPeriod(freeze.line.subject, freeze.from_ms, freeze.until_ms or until_ms, FROZEN)
-    for period in find_maintenance_periods(lines):
-        for service in _list_started_services(lines, period.from_ms):
-            yield UnknownPeriod(service, period.from_ms, period.until_ms or until_ms, MAINTENANCE)
+    yield from _iter_maintenance_periods(lines, until_ms)
     for line in lines:
         if line.event == FOLDED:
             yield UnknownPeriod(line.subject, line.at_ms, line.at_ms + line.took_ms, line.text)
@@ -89,10 +87,17 @@ def _list_candidate_periods(
         )
 
 
-def _list_started_services(lines: Sequence[LedgerLine], at_ms: int) -> list[str]:
+def _iter_maintenance_periods(lines: Sequence[LedgerLine], until_ms: int) -> Iterator[UnknownPeriod]:
+    """Yield each period of maintenance mode once for every service that was running when it began."""
     events = ("service.started", "service.stopped", "service.disabled", "service.forgotten")
-    last = {line.subject: line.event for line in lines if line.event in events and line.at_ms <= at_ms}
-    return [service for service, event in last.items() if event == "service.started"]
+    last: dict[str, str] = {}
+    end = 0
+    for period in find_maintenance_periods(lines):
+        first, end = end, bisect_right(lines, period.from_ms, key=attrgetter("at_ms"))
+        last |= {line.subject: line.event for line in lines[first:end] if line.event in events}
+        for service, event in last.items():
+            if event == "service.started":
+                yield UnknownPeriod(service, period.from_ms, period.until_ms or until_ms, MAINTENANCE)
 
 
 def _add_span_and_get_new_parts(

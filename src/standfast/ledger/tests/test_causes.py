@@ -75,6 +75,17 @@ def test_chain_goes_back_to_what_began_it(lines: tuple[object, ...], events: lis
     assert [line.event for line in trace_causes(made[-1], made)] == [*events, "service.started"]
 
 
+@pytest.mark.parametrize(("event", "root_index"), [("member.online", 2), ("fence.failed", 0)])
+def test_absence_at_a_cold_start_is_explained_only_by_a_loss_that_lasts(event: str, root_index: int) -> None:
+    lines = told(
+        (0, "member.lost", "vapp1", {"text": UNANSWERED}),
+        (60, event, "vapp1", {}),
+        (86_400, "fence.awaited", "vapp1", {}),
+        (86_410, "fence.done", "vapp1", {"cause": OF_VAPP1}),
+    )
+    assert trace_causes(lines[-1], lines)[0] is lines[root_index]
+
+
 def test_first_start_of_a_service_is_not_explained_by_its_being_the_first() -> None:
     new = (0, "service.stopped", WEB, {"text": "it was never started"})
     chosen = "on vapp1: it is to run, and this is the best node"
