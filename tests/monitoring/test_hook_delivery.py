@@ -1,6 +1,7 @@
 """Alerts reach chat receivers and a real Alertmanager, also with Basic authentication and through a real proxy."""
 
 import asyncio
+import io
 import json
 import shutil
 import socket
@@ -25,6 +26,7 @@ from standfast.alerting.webhook_delivery import HookTarget, post_webhook
 from standfast.alerting.webhook_formats import HookFormat, detect_format
 from standfast.boot.server_programs import is_listening
 from standfast.checksums import compute_checksum
+from standfast.command_line.dispatch import dispatch_command
 from standfast.console.store.database import Database
 from standfast.console.work.hooks import WebhookManager
 from standfast.monitoring.alert_dispatcher import SavedAlertState
@@ -174,3 +176,24 @@ def test_failure_is_published_until_the_alert_arrives(tmp_path: Path) -> None:
             chat.is_down = False
             eventually(lambda: not read_delivery_failures(str(tmp_path)))
             assert len(chat.shown) == 1
+
+
+@pytest.mark.lab
+def test_delivered_alert_is_listed(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    logged: list[str] = []
+
+    def is_logged() -> bool:
+        logged.append(capfd.readouterr().err)
+        return "alerts.delivered" in "".join(logged) and "".join(logged).endswith("\n")
+
+    with run_receiver() as chat, run_alert_service(tmp_path, f'url = "http://{chat.address}/slack"', ALERT):
+        eventually(is_logged)
+    time, journalctl, out = "2027-01-03T09:00:00+0000", tmp_path / "journalctl", io.StringIO()
+    journal = "".join(f"{time} n1 standfast[7]: {line}\n" for line in "".join(logged).splitlines())
+    journalctl.write_text(f"#!/bin/sh\n/bin/cat <<'END'\n{journal}END\n")
+    words, environ = ("list", "--sent", "--json"), {"PATH": str(tmp_path), "STANDFAST_PREFIX": str(tmp_path)}
+    assert dispatch_command("standfast alert", words, out, io.StringIO(), environ) == 1
+    journalctl.chmod(0o755)
+
+    assert dispatch_command("standfast alert", words, out, out, environ) == 0
+    assert json.loads(out.getvalue())[0] == {"time": time, "receiver": "hook 1", "text": f"c: {TEXT}"}

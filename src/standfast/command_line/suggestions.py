@@ -24,7 +24,7 @@ PCS_EQUIVALENTS = {
     "alert config": "alert list",
     "alert create": "alert add",
     "alert delete": "alert remove",
-    "alert history": "alert list",
+    "alert history": "alert list --sent",
     "alert recipient": "alert add",
     "cluster auth": "node pair",
     "cluster authkey": "cluster rotate-key",
@@ -134,14 +134,15 @@ PCS_EQUIVALENTS = {
     "stonith show": "fence device list",
     "stonith status": "fence check",
     "stonith update": "fence device set",
+    **dict.fromkeys(("acl", "user"), "console"),
 }
 """Our subcommand for a command of pcs or crm, or for a common guess such as "resource stop"."""
 
 _NOTES = {
-    "alert history": "For the alerts that a node has sent, run: journalctl -u standfast-alerts -g alerts.delivered",
     "resource restart": "It restarts the whole service; a single resource cannot be restarted.",
     "resource disable": "It stops the whole service; a single resource cannot be disabled.",
     "resource copy": 'Pass its settings to "standfast service create", or duplicate it in "standfast config edit".',
+    **dict.fromkeys(("acl", "user"), "Its administrators create accounts and assign roles in the web UI."),
     "resource export": 'Its XML is in "standfast config show".',
     **dict.fromkeys(("resource failback", "resource rebalance"), "Add --preferred."),
 }

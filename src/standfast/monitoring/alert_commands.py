@@ -1,5 +1,7 @@
 """standfast alert: edits alerts.toml, installs it on all nodes, and starts the service that sends alerts."""
 
+import json
+import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -8,7 +10,8 @@ import tomlkit
 
 from standfast.cli.admin.arguments import REQUIRED_SETTINGS, SETTINGS, parse_settings, print_listing
 from standfast.cli.cluster.operation import OPERATION_OPTIONS, CommandRun, run_command
-from standfast.command_line.declaration import JSON, Argument, Command, Invocation, UsageError
+from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
+from standfast.linux.programs import query_program
 from standfast.monitoring.alert_settings import AlertSettings, parse_alert_settings, read_settings_text
 from standfast.operations.cluster import preflight
 from standfast.operations.cluster.context import describe_action
@@ -17,6 +20,12 @@ from standfast.wire.steps.node_steps import ALERTS_FILE, InstallAlerts
 
 PROGRAM = "standfast alert"
 _KIND = Argument("<mail|webhook>", key="kind")
+JOURNAL_LINES_MAX = 5000
+JOURNAL_S_MAX = 30.0
+_LOG_VALUE = r'"(?:[^"\\]|\\.)*"|[^"\s]+'
+_DELIVERY = re.compile(
+    rf"(?m)^(?P<time>\S+) \S+ \S+ \S+ INFO alerts.delivered receiver=(?P<receiver>{_LOG_VALUE}) text=(?P<text>{_LOG_VALUE})$"
+)
 
 Command(
     PROGRAM,
@@ -92,10 +101,25 @@ def _sync_receivers(args: Invocation) -> int:
     return _change_alerts(args, lambda text: text)
 
 
-@Command(f"{PROGRAM} list", JSON)
+@Command(f"{PROGRAM} list", Option("--sent", "List the alerts that this node has delivered"), JSON)
 def _list_receivers(args: Invocation) -> int:
     receivers = _describe_receivers(args, _read_text(args))
+    if args.sent:
+        return _list_deliveries(args)
     return print_listing(args, receivers, receivers.items(), if_empty="No alert receiver is configured.")
+
+
+def _list_deliveries(args: Invocation) -> int:
+    words = ("journalctl", "--unit=standfast-alerts", "--output=short-iso", f"--lines={JOURNAL_LINES_MAX}")
+    if (journal := query_program(words, timeout_s=JOURNAL_S_MAX, env=args.environ)) is None:
+        args.print_error("cannot read the journal; check it with: journalctl -u standfast-alerts")
+        return 1
+    sent = [
+        {key: json.loads(text) if text[0] == '"' else text for key, text in match.groupdict().items()}
+        for match in _DELIVERY.finditer(journal)
+    ]
+    empty = "This node's journal records no delivered alert; another node may have sent them."
+    return print_listing(args, sent, (list(one.values()) for one in sent), if_empty=empty)
 
 
 def _get_path(args: Invocation) -> Path:

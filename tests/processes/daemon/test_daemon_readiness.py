@@ -160,7 +160,7 @@ def test_process_is_reloaded_once_it_has_a_signal():
         cluster.start(cluster.conf(f'<service name="web">{resource}</service>', join_s=120))
         node = cluster.nodes[1]
         run(node, "wait web --timeout 2min")
-        assert "none of its resources" in run(node, "service reload web --dry-run", 1)
+        assert "set reload_signal" in run(node, "service reload web --dry-run", 1)
         run(node, "resource set web job reload_signal=HUP --wait")
         assert "is reloaded" in run(node, "service reload web")
         assert log.read_text() == "start\nreload\n"

@@ -140,10 +140,8 @@ def _print_history(args: Invocation, archive: ConfigArchive, _: DaemonRequestSen
         args.out.writelines(f"{'':{31 + width}}{text}\n" for text in more)
         earlier = line.version if line.version in readable else earlier
     if len(lines) > 1:
-        args.print_note(
-            f"roll back with: {PROGRAM} rollback VERSION; see who made each change with: standfast report",
-            PROGRAM,
-        )
+        hint = "" if any(authors.values()) else "; see who made each change with: standfast report"
+        args.print_note(f"roll back with: {PROGRAM} rollback VERSION{hint}", PROGRAM)
     return 0
 
 
@@ -183,6 +181,8 @@ def _print_diff(args: Invocation, archive: ConfigArchive, ask: DaemonRequestSend
     )
     told = [f"{replace_unprintable(line)}\n" for line in (*lines, *_list_hidden_differences(old, new))]
     args.out.writelines(told)
+    if not (told or wanted) and args.is_brief:
+        args.print_note(f"{name} equals the active version; for earlier changes, run: {PROGRAM} history")
     return 1 if told else 0
 
 

@@ -47,7 +47,8 @@ _TRANSITIONAL_STATES = frozenset({"starting", "stopping", "recoverable", "recove
     synopsis=["[<options>] [<service>...]"],
     description="On a terminal, shows the cluster's health, each problem with its remedy, the nodes and the services. "
     "A large cluster shows only the services that need attention. Piped output has the RHCS layout. "
-    "With options other than --summary, --all and --watch, this command is the same as clustat.",
+    "With options other than --summary, --all and --watch, this command is the same as clustat. "
+    "Its exit status does not show the cluster's health; for that, use: standfast wait --timeout 0",
     raw_after=0,  # clustat parses the options
 )
 def _run_status(args: Invocation) -> int:

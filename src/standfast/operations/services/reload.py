@@ -110,4 +110,6 @@ def _request_reload(context: Context, call: ReloadServers) -> InstanceReload:
     if not error and all(one.outcome is ReloadOutcome.UNSUPPORTED for one in answer.resources):
         name = get_configured_name(call.service).removeprefix("service:")
         error = f"none of its resources can be reloaded; restart it with: standfast service restart {name}"
+        if any(one.resource.startswith("process:") for one in answer.resources):
+            error += ", or set reload_signal for a process"
     return InstanceReload(call.service, call.nodename, answer.resources, error)

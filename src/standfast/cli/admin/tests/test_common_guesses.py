@@ -39,12 +39,17 @@ def file(tmp_path):
         ("simulate", "standfast forecast"),
         ("links", "standfast cluster link list"),
         ("quorum status", "standfast status --all"),
-        ("alert history", "journalctl"),
+        ("alert history", "standfast alert list --sent"),
+        ("user add bob", "standfast console"),
         ("fence test vapp2", "standfast fence check"),
     ],
 )
 def test_mistake_names_its_remedy(line, hint):
     assert hint in run(None, line, fails=True)
+
+
+def test_help_of_status_names_the_command_for_scripts():
+    assert "standfast wait --timeout 0" in " ".join(run(None, "status --help").split())
 
 
 def test_dependents_are_listed_on_request(file):

@@ -140,6 +140,7 @@ def test_difference_is_that_of_two_versions_or_of_one_with_that_in_force(files: 
 
 def test_difference_without_a_version_is_that_of_this_nodes_file(files: command.ConfigPaths) -> None:
     assert run(files, "diff") == (0, "", "")
+    assert "standfast config history" in run_on_terminal(files, "diff")
     files.cluster_conf.write_text(conf(4, port=7000))
     status, out, _ = run(files, "diff")
     assert (status, "-" in out, "7000" in out, "6000" in out) == (1, True, True, True)
