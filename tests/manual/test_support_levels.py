@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from tests.manual.pages import DOCS, ROOT, read_page
-from tests.runner.slow_results import Result, read_results
+from tests.runner.slow_results import Result, read_results, read_tier_results
 from tests.support.tiers import SLOW_TIERS, find_file_tiers
 
 
@@ -27,20 +27,21 @@ def has_tests_in_ci(path: Path) -> bool:
 def find_unproven_claims(tables: str, results: Mapping[str, Result]) -> Iterator[str]:
     """Yield what is missing from the evidence of each supported row."""
     for row in re.findall(r"(?im)^.*\| supported\b.*$", tables):
-        evidence = re.findall(r"<!-- (ci|slow): (.+?) -->", row)
+        evidence = re.findall(r"<!-- (ci|slow|fresh): (.+?) -->", row)
         if not evidence:
             yield f"no test is named in {row}"
         for kind, names in evidence:
-            for file in (f"tests/{name}" for name in names.split()):
+            for name in names.split():
+                file = name if kind == "fresh" else f"tests/{name}"
                 if kind == "ci" and not has_tests_in_ci(ROOT / file):
                     yield f"CI does not run {file}"
-                if kind == "slow" and results.get(file, Result()).outcome != "passed":
+                if kind != "ci" and results.get(file, Result()).outcome != "passed":
                     yield f"no pass is recorded for {file}"
 
 
 def test_every_supported_entry_has_passed():
     _, tables = read_page(DOCS / "reference/platforms.md").split("\n## Distributions\n")
-    assert list(find_unproven_claims(tables, read_results(ROOT))) == []
+    assert list(find_unproven_claims(tables, read_results(ROOT) | read_tier_results(ROOT))) == []
 
 
 @pytest.mark.parametrize(
@@ -51,9 +52,11 @@ def test_every_supported_entry_has_passed():
         ("<!-- ci: machines/test_iscsi.py -->", "CI does not run"),
         ("<!-- ci: corosync/test_ansible.py -->", "CI does not run"),
         ("<!-- slow: test_good.py test_bad.py -->", "no pass is recorded for tests/test_bad.py"),
+        ("<!-- fresh: debian13:system debian13:timing -->", "no pass is recorded for debian13:timing"),
     ],
 )
 def test_claim_without_a_pass_is_found(evidence, fault):
     results = {"tests/test_good.py": Result("passed"), "tests/test_bad.py": Result("failed")}
+    results["debian13:system"] = Result("passed")
     (found,) = find_unproven_claims(f"| Feature | supported {evidence} | |", results)
     assert fault in found

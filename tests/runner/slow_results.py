@@ -2,6 +2,8 @@
 
 A result counts only if its commit is an ancestor of HEAD. CI does not enforce that, because a rebase replaces the
 commits that have not been pushed: such a file is run again first, and the release check refuses it until then.
+
+The record also has a row for each whole tier that `./run fresh` has run, with a name such as `debian13:system`.
 """
 
 import argparse
@@ -26,7 +28,7 @@ COMMIT_DIGITS = 8
 
 
 class Result(Struct, frozen=True):
-    """How the slow tests of one file last ended."""
+    """How the slow tests of one file, or a tier on a fresh system, last ended."""
 
     outcome: str = "never"
     commit: str = "-"
@@ -48,8 +50,8 @@ def list_commits(root: Path, revisions: str) -> set[str]:
     return {commit[:COMMIT_DIGITS] for commit in run_git(root, "rev-list", revisions).split()}
 
 
-def read_results(root: Path) -> dict[str, Result]:
-    """Return the result of every file that has slow tests, in the order in which they should run next."""
+def _read_record(root: Path) -> dict[str, Result]:
+    """Return all rows of the record, by name."""
     record, recorded = root / RECORD, {}
     text = record.read_text(encoding="utf-8-sig", errors="replace") if record.exists() else ""
     for number, line in enumerate(text.splitlines(), 1):
@@ -61,6 +63,12 @@ def read_results(root: Path) -> dict[str, Result]:
                     recorded[file] = Result(outcome, commit, time, int(seconds[:9]))
             case _:
                 raise pytest.UsageError(f"{RECORD}:{number}: not a valid result; delete the line")
+    return recorded
+
+
+def read_results(root: Path) -> dict[str, Result]:
+    """Return the result of every file that has slow tests, in the order in which they should run next."""
+    recorded = _read_record(root)
     paths = (path for top in ("src", "tests") for path in (root / top).rglob("test_*.py"))
     files = [str(path.relative_to(root)) for path in paths if find_file_tiers(path, root) & {*SLOW_TIERS}]
     history = list_commits(root, "HEAD")
@@ -73,20 +81,28 @@ def read_results(root: Path) -> dict[str, Result]:
     return {file: recorded.get(file, Result()) for file in sorted(files, key=rank_staleness)}
 
 
+def read_tier_results(root: Path) -> dict[str, Result]:
+    """Return the result of every tier that has run on a fresh system."""
+    return {name: result for name, result in _read_record(root).items() if ":" in name}
+
+
 def needs_whole_host(root: Path, file: str) -> bool:
     """Return whether a test file must run alone."""
     return get_directory_tier(root / file, root) == "machines"
 
 
-def write_result(root: Path, file: str, result: Result) -> None:
-    """Replace the result of one file, and drop those of files that no longer have slow tests."""
+def write_result(root: Path, subject: str, outcome: str, commit: str, seconds: float) -> None:
+    """Replace the result of a file or tier, and drop those of files that no longer have slow tests."""
+    result = Result(outcome, commit, f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S}", round(seconds))
     with Path(__file__).open("rb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        results = read_results(root)
-        if file in results and (result.outcome != "skipped" or results[file].outcome == "never"):
-            if result.outcome == "failed":  # an early failure does not tell how long the file takes
-                result = structs.replace(result, seconds=max(result.seconds, results[file].seconds))
-            results[file] = result
+        results = read_results(root) | read_tier_results(root)
+        if ":" in subject:
+            results.setdefault(subject, Result())
+        if subject in results and (outcome != "skipped" or results[subject].outcome == "never"):
+            if outcome == "failed":  # an early failure does not tell how long the tests take
+                result = structs.replace(result, seconds=max(result.seconds, results[subject].seconds))
+            results[subject] = result
             rows = (
                 f"{name:64} {one.outcome:7} {one.commit:9} {one.time:19} {one.seconds:5}\n"
                 for name, one in sorted(results.items())
@@ -103,9 +119,9 @@ def describe_commit(root: Path) -> str:
 
 
 def find_release_obstacles(root: Path, release: str) -> Iterator[str]:
-    """Yield each slow test file that lacks a pass at an ancestor of HEAD after the given release, and why."""
+    """Yield each slow test file or tier that lacks a pass at an ancestor of HEAD after the given release, and why."""
     history, recent = list_commits(root, "HEAD"), list_commits(root, f"{release}..HEAD")
-    for file, result in read_results(root).items():
+    for file, result in (read_results(root) | read_tier_results(root)).items():
         if result.outcome != "passed":
             yield f"{file}: no pass is recorded ({result.outcome})"
         elif not result.is_from(history):
@@ -145,8 +161,7 @@ class ResultRecorder:
             self._record(file, min(self._outcomes[file], key=OUTCOMES.index))
 
     def _record(self, file: str, outcome: str) -> None:
-        time = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S}"
-        write_result(self._root, file, Result(outcome, self._commit, time, round(self._seconds[file])))
+        write_result(self._root, file, outcome, self._commit, self._seconds[file])
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -154,7 +169,7 @@ def pytest_configure(config: pytest.Config) -> None:
     options, root = config.option, config.rootpath
     if hasattr(config, "workerinput") or not {*options.tier} & {*SLOW_TIERS}:
         return
-    read_results(root)  # refuses a damaged record before any test runs
+    _read_record(root)  # refuses a damaged record before any test runs
     is_partial = (
         options.keyword or options.markexpr or options.deselect or any("::" in one for one in config.args)
     )
@@ -178,7 +193,8 @@ def main() -> None:
     except pytest.UsageError as error:
         sys.exit(str(error))
     if obstacles:
-        sys.exit("\n".join([*obstacles, "run these files with: ./run test --stalest MINUTES"]))
+        remedy = "run a file with: ./run test --stalest MINUTES; a tier with: ./run fresh RELEASE test --tier NAME"
+        sys.exit("\n".join([*obstacles, remedy]))
 
 
 if __name__ == "__main__":
