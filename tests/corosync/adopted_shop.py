@@ -15,6 +15,7 @@ import pytest
 from tests.corosync.booted import CONF, BootedMachine, two_machines
 from tests.corosync.debian_servers import SERVERS, Client, Server
 from tests.corosync.server_watch import ServerWatch
+from tests.support.distribution import POSTGRESQL_UNIT
 from tests.support.waiting import eventually
 
 WAIT_S = 240.0
@@ -139,7 +140,7 @@ def set_up(shop: Shop) -> None:
     shop.second.must("systemctl", "enable", *(unit for unit in units if unit != "ledger"))
     shell(
         shop.first,
-        "systemctl start postgresql@15-main slapd\n" + "\n".join(server.after for server in SERVERS),
+        f"systemctl start {POSTGRESQL_UNIT} slapd\n" + "\n".join(server.after for server in SERVERS),
     )
     eventually(
         lambda: shop.first.run("curl", "-fs", "127.0.0.1:8080").stdout,

@@ -5,6 +5,7 @@ import threading
 import time
 
 from msgspec import Struct
+from tests.support.distribution import POSTGRESQL_CLUSTER, POSTGRESQL_CONFIG
 
 ZONE = "$TTL 60\n@ SOA ns admin 1 60 60 60 60\n@ NS ns\nns A 10.77.0.9\n"
 LEDGER = """#!/usr/bin/python3
@@ -85,13 +86,13 @@ SERVERS = (
         word="postgresql",
         unit="postgresql",
         process="postgres",
-        before="sed -i \"s/^#listen_addresses.*/listen_addresses = '*'/\" /etc/postgresql/15/main/postgresql.conf\n"
-        + _file("/etc/postgresql/15/main/pg_hba.conf", "host shop shop 10.77.0.0/24 trust\n"),
+        before=f"sed -i \"s/^#listen_addresses.*/listen_addresses = '*'/\" {POSTGRESQL_CONFIG}/postgresql.conf\n"
+        + _file(f"{POSTGRESQL_CONFIG}/pg_hba.conf", "host shop shop 10.77.0.0/24 trust\n"),
         after="cd /; runuser -u postgres -- psql -qc 'create user shop' -c 'create database shop owner shop' "
         "-c '\\c shop' -c 'set role shop' -c 'create table t (r text)'",
         write=f"{_PSQL} \"insert into t values ('r{{n}}')\"",
         read=f"{_PSQL} 'select r from t'",
-        reload="pg_conftool 15 main set work_mem 7MB; pg_ctlcluster 15 main reload",
+        reload=f"pg_conftool {POSTGRESQL_CLUSTER} set work_mem 7MB; pg_ctlcluster {POSTGRESQL_CLUSTER} reload",
         is_reloaded=f"{_PSQL} 'show work_mem' | grep -x 7MB",
     ),
     Server(

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 from tests.corosync.booted import BootedMachine, some_machines
+from tests.support.distribution import POSTGRESQL_BINDIR
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
-POSTGRES = "/usr/lib/postgresql/15/bin"
 JARS = "/usr/share/tomcat10/bin/bootstrap.jar:/usr/share/tomcat10/bin/tomcat-juli.jar"
 UNITS = {
     "httpd": "ExecStart=sh -c '. /etc/apache2/envvars; exec /usr/sbin/apache2 -DFOREGROUND'\nRuntimeDirectory=apache2",
@@ -19,7 +19,7 @@ UNITS = {
     "redis": 'Type=notify\nUser=redis\nEnvironment=LANG=C "BACKUP_KEY=it\'s secret"\n'
     "ExecStart=/usr/bin/redis-server /etc/redis/redis.conf --daemonize no --supervised systemd",
     "valkey": "Type=notify\nUser=redis\nExecStart=/usr/bin/redis-server /etc/valkey/valkey.conf --supervised systemd",
-    "postgresql": f"Type=notify\nUser=postgres\nExecStart={POSTGRES}/postgres -D /var/lib/pgsql/data\n"
+    "postgresql": f"Type=notify\nUser=postgres\nExecStart={POSTGRESQL_BINDIR}/postgres -D /var/lib/pgsql/data\n"
     "RuntimeDirectory=postgresql",
     "mariadb": "Type=notify\nUser=mysql\nExecStart=/usr/sbin/mariadbd --basedir=/usr\nRuntimeDirectory=mysqld",
     "slapd": "Type=forking\nExecStart=/usr/sbin/slapd -u openldap -h ldap:///\nRuntimeDirectory=slapd\n"
@@ -32,7 +32,8 @@ FOLDERS = f"""cd /
 rm -r /etc/mysql /etc/postgresql; systemctl daemon-reload; mkdir /etc/my.cnf.d /etc/valkey
 printf '[mysqld]\\ndatadir=/var/lib/mysql\\n' >/etc/my.cnf.d/server.cnf; echo '!includedir /etc/my.cnf.d' >/etc/my.cnf
 install -d -o redis /var/lib/valkey; printf 'port 6380\\ndir /var/lib/valkey\\n' >/etc/valkey/valkey.conf
-install -d -o postgres /var/lib/pgsql; runuser -u postgres -- {POSTGRES}/initdb --no-sync -D /var/lib/pgsql/data >/dev/null
+install -d -o postgres /var/lib/pgsql
+runuser -u postgres -- {POSTGRESQL_BINDIR}/initdb --no-sync -D /var/lib/pgsql/data >/dev/null
 install -d -o bind /var/named
 echo 'options {{ directory "/var/named"; recursion no; dnssec-validation no; notify no; }};' >/etc/named.conf
 """

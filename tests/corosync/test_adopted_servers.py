@@ -12,6 +12,7 @@ import pytest
 from tests.corosync.adopted_shop import WAIT_S, Shop, address_of, adopted_shop, main_process, processes, shell
 from tests.corosync.booted import CONF, BootedMachine
 from tests.corosync.debian_servers import SERVERS, Server
+from tests.support.distribution import POSTGRESQL_CONFIG, POSTGRESQL_UNIT
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900), pytest.mark.long]
@@ -49,7 +50,7 @@ def test_person_is_told_the_service_what_is_in_its_way_and_what_to_do(shop: Shop
 @pytest.mark.parametrize(
     ("word", "answer"),
     [
-        ("postgresql.service", "only starts other units; specify one: postgresql@15-main.service"),
+        ("postgresql.service", f"only starts other units; specify one: {POSTGRESQL_UNIT}"),
         ("nothing", "there is no unit nothing.service"),
     ],
 )
@@ -66,7 +67,7 @@ def test_disk_of_its_own_is_taken_as_it_is(shop: Shop) -> None:
 @pytest.mark.parametrize(
     ("word", "lack"),
     [
-        ("postgresql", "/etc/postgresql/15/main/pg_hba.conf differs from the copy on vapp1"),
+        ("postgresql", f"{POSTGRESQL_CONFIG}/pg_hba.conf differs from the copy on vapp1"),
         ("postgresql", "is started outside the cluster\n    systemctl disable --now postgresql.service"),
         ("samba", "there is no user alice\n    useradd -u 4321 alice"),
         ("samba", "disk LABEL=samba was not found"),

@@ -8,6 +8,7 @@ from subprocess import CompletedProcess
 import pytest
 from msgspec import json
 from tests.corosync.booted import BootedMachine, two_machines
+from tests.support.distribution import POSTGRESQL_CLUSTER, POSTGRESQL_CONFIG, POSTGRESQL_UNIT
 from tests.support.waiting import eventually
 
 from standfast.wire.agent_calls import DEADLINE_VARIABLE
@@ -115,15 +116,13 @@ def test_unit_of_another_server_passes_a_reload_on(
 
 
 def test_wrapper_is_named_and_fails_with_the_database_that_it_stands_for(node: BootedMachine) -> None:
-    advice = (
-        'postgresql.service only wraps other units; specify the actual one: unit="postgresql@15-main.service"'
-    )
-    node.must("sh", "-c", "[ -d /etc/postgresql/15/main ] || pg_createcluster 15 main")
+    advice = f'postgresql.service only wraps other units; specify the actual one: unit="{POSTGRESQL_UNIT}"'
+    node.must("sh", "-c", f"[ -d {POSTGRESQL_CONFIG} ] || pg_createcluster {POSTGRESQL_CLUSTER}")
     assert agent(node, "systemd", "start", unit="postgresql").returncode == 0
     checked = agent(node, "systemd", "status", unit="postgresql")
     assert (checked.returncode, checked.stdout) == (0, f"warning: {advice}\n")
 
-    node.must("systemctl", "kill", "--signal=KILL", "postgresql@15-main")
+    node.must("systemctl", "kill", "--signal=KILL", POSTGRESQL_UNIT)
     eventually(
         lambda: agent(node, "systemd", "status", unit="postgresql").returncode == 7, what="it is missed"
     )
@@ -132,7 +131,7 @@ def test_wrapper_is_named_and_fails_with_the_database_that_it_stands_for(node: B
     assert agent(node, "systemd", "stop", unit="postgresql").returncode == 0
     assert agent(node, "systemd", "start", unit="postgresql").returncode == 0
     assert agent(node, "systemd", "stop", unit="postgresql").returncode == 0
-    assert node.unit("postgresql@15-main", "MainPID") == "0"
+    assert node.unit(POSTGRESQL_UNIT, "MainPID") == "0"
 
 
 def test_unit_has_the_time_of_the_stop_and_not_that_of_systemd(node: BootedMachine) -> None:

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from tests.corosync.booted import BootedMachine, some_machines
 from tests.manual.pages import list_pages, read_page
 from tests.support import podman_host
+from tests.support.distribution import POSTGRESQL_CONFIG, POSTGRESQL_UNIT
 from tests.support.readiness_checks import build_request, build_service, run_checker, summarize
 from tests.support.waiting import eventually
 
@@ -24,7 +25,7 @@ from standfast.wire.readiness import FactKind, Listener, ServiceResult, ServiceT
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
-POSTGRES = "postgres-8 config_file=/etc/postgresql/15/main/postgresql.conf"
+POSTGRES = f"postgres-8 config_file={POSTGRESQL_CONFIG}/postgresql.conf"
 DISK = "fs device=LABEL=files mountpoint=/srv/files --resource"
 STOCK_SERVERS = ("apache", "nginx", "mariadb", "named", "openldap", "redis", "samba", "tomcat", POSTGRES)
 STOCK_UNITS = (
@@ -34,7 +35,7 @@ STOCK_UNITS = (
     "named",
     "redis-server",
     "smbd",
-    "postgresql@15-main",
+    POSTGRESQL_UNIT,
     "tomcat10",
 )
 

@@ -27,7 +27,7 @@ from standfast.node.agents.installed_fence_agents import FenceAgentCatalog, buil
 WAIT_S_MAX = 280.0
 AT_ONCE = 4
 AGENTS_MIN = 50  # the package has more than that
-PACKAGE_FILES = Path("/var/lib/dpkg/info/fence-agents.list")
+PACKAGE_LISTS = Path("/var/lib/dpkg/info")  # since Debian 13, each agent is a package
 NO_AGENTS = frozenset({"fence_ack_manual"})  # they bear the name, and fence nobody
 CANNOT_TELL = {
     "fence_heuristics_ping",
@@ -73,7 +73,8 @@ pytestmark = pytest.mark.skipif(
 
 def installed() -> list[str]:
     """Return the names of the package's agents."""
-    files = [Path(line) for line in PACKAGE_FILES.read_text().splitlines()]
+    lists = PACKAGE_LISTS.glob("fence-agents*.list")
+    files = [Path(line) for one in lists for line in one.read_text().splitlines()]
     names = {f.name for f in files if f.parent.name == "sbin" and f.name.startswith("fence_")}
     return sorted(names - NO_AGENTS)
 

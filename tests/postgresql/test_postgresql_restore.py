@@ -11,6 +11,7 @@ import pytest
 from tests.postgresql.test_postgresql_cluster import CONFIG, DATA, Database, open_database
 from tests.processes.agents.ocf_cluster import MARKS
 from tests.support.daemon_calls import status_at
+from tests.support.distribution import POSTGRESQL_BINDIR, POSTGRESQL_VERSION
 from tests.support.postgresql_versions import provide_new_bindir  # noqa: F401
 
 from standfast.lab.cluster import fetch_pairing_code
@@ -18,7 +19,7 @@ from standfast.lab.cluster import fetch_pairing_code
 pytestmark = MARKS
 
 AS_POSTGRES = "runuser -u postgres --"
-RED_HAT_DATA = "/var/lib/pgsql/15/data"
+RED_HAT_DATA = f"/var/lib/pgsql/{POSTGRESQL_VERSION}/data"
 SERVICES = """<clone primaries="1" replication="degrade"><service name="db">
 <postgresql-replica name="db" directory="{}" password="a-password-for-this-test"/></service></clone>"""
 
@@ -46,7 +47,7 @@ class Site:
     def query(self, *statements: str, node: str = "node1") -> str:
         options = shlex.join(f"-c{one}" for one in statements)
         return self.cluster.run(
-            "core", f"/usr/lib/postgresql/15/bin/psql -XAtq -vON_ERROR_STOP=1 -h {node} -U postgres {options}"
+            "core", f"{POSTGRESQL_BINDIR}/psql -XAtq -vON_ERROR_STOP=1 -h {node} -U postgres {options}"
         )
 
     def start(self, *settings: str, config: str = CONFIG) -> None:
@@ -108,7 +109,7 @@ def test_plain_backup_is_restored_reverted_and_confirmed() -> None:
         site.start("archive_mode = on", f"archive_command = 'test ! -f {wal}/%f && cp %p {wal}/%f'")
         site.run(
             f"{AS_POSTGRES} pg_basebackup -c fast -N -D {share}/base",
-            f"{AS_POSTGRES} /usr/lib/postgresql/15/bin/initdb -N --wal-segsize=1 {share}/other",
+            f"{AS_POSTGRES} {POSTGRESQL_BINDIR}/initdb -N --wal-segsize=1 {share}/other",
         )
         target = site.query("insert into t values (2)", "select clock_timestamp()")
         site.query("insert into t values (3)", "create unlogged table cache as select 1")
@@ -213,10 +214,10 @@ def test_upgrade_is_checked_resumed_and_reverted_or_confirmed(directory: str, ne
     with open_site(directory) as site:
         wal, space = site.share / "wal", "/var/lib/space"
         for node in site.cluster.nodes:
-            site.run(f"install -d -o postgres /var/lib/pgsql/{{,15}} {space}", node=node)
+            site.run(f"install -d -o postgres /var/lib/pgsql/{{,{POSTGRESQL_VERSION}}} {space}", node=node)
         if directory == RED_HAT_DATA:
             site.run(
-                f"{AS_POSTGRES} /usr/lib/postgresql/15/bin/initdb -N -k --no-locale --wal-segsize=1 {directory}",
+                f"{AS_POSTGRES} {POSTGRESQL_BINDIR}/initdb -N -k --no-locale --wal-segsize=1 {directory}",
                 f"echo 'host all postgres samenet trust' >>{directory}/pg_hba.conf",
             )
         settings = (
@@ -259,9 +260,9 @@ def test_upgrade_is_checked_resumed_and_reverted_or_confirmed(directory: str, ne
         site.assert_archiving()
         if directory == DATA:
             site.run("standfast replica revert db --yes")
-            assert site.query(show_version) == "15"
+            assert site.query(show_version) == str(POSTGRESQL_VERSION)
             site.assert_archiving()
-            directory = directory.replace("15", version)
+            directory = directory.replace(str(POSTGRESQL_VERSION), version)
         site.run("standfast replica confirm db --yes")
         site.query("insert into t values (2)")
         site.assert_rows("1 2")

@@ -16,10 +16,10 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from tests.support.distribution import POSTGRESQL_VERSION
 
 from standfast.boot.image.apt import prepare_apt_state
 
-OLD_VERSION = 15
 NEW_VERSION = 18
 CACHE = Path("/var/cache/standfast-postgresql")
 PGBACKREST_CODENAME = "trixie"
@@ -44,7 +44,7 @@ def find_new_bindir() -> Path:
     if chosen := os.environ.get("POSTGRESQL_NEW_BINDIR"):
         return Path(chosen)
     installed = Path("/usr/lib/postgresql").glob("[0-9][0-9]/bin/pg_upgrade")
-    if newer := [path.parent for path in installed if int(path.parts[-3]) > OLD_VERSION]:
+    if newer := [path.parent for path in installed if int(path.parts[-3]) > POSTGRESQL_VERSION]:
         return max(newer)
     return _fill_cache(str(NEW_VERSION), _install_postgresql) / "bin"
 
@@ -115,7 +115,7 @@ def _install_pgbackrest(prefix: Path, scratch: Path) -> None:
 
 @pytest.fixture(name="new_bindir", scope="session")
 def provide_new_bindir() -> Path:
-    """The programs of a major version after OLD_VERSION."""
+    """The programs of a major version after the distribution's."""
     return find_new_bindir()
 
 

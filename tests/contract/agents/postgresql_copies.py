@@ -18,6 +18,7 @@ import pytest
 from msgspec import json, structs
 from tests.contract.agents.fork_server import ForkServer, fork_server
 from tests.contract.agents.standing import Bench
+from tests.support.distribution import POSTGRESQL_BINDIR
 from tests.support.postgresql_versions import find_new_bindir, read_major_version
 from tests.support.waiting import WaitTimeoutError, eventually
 
@@ -33,7 +34,7 @@ from standfast.wire.replica_agent import (
     ReplicaState,
 )
 
-BINDIR = os.environ.get("POSTGRESQL_BINDIR", "/usr/lib/postgresql/15/bin")
+BINDIR = os.environ.get("POSTGRESQL_BINDIR", POSTGRESQL_BINDIR)
 LAYOUT = os.environ.get("POSTGRESQL_LAYOUT", "redhat")
 PASSWORD = "it's:a\\pass\"word$1"
 WAIT_S_MAX = float(os.environ.get("OCF_WAIT_S", "240"))

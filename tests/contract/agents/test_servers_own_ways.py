@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 from tests.contract.agents.fork_server import ForkServer, fork_server
 from tests.contract.agents.standing import Bench
-from tests.processes.agents.applications import MODULES, POSTGRES, file
+from tests.processes.agents.applications import MODULES, file
+from tests.support.distribution import POSTGRESQL_BINDIR, POSTGRESQL_VERSION
 from tests.support.waiting import eventually
 
 pytestmark = [
@@ -85,15 +86,17 @@ def _machine(tmp_path: Path, apart: ForkServer) -> Iterator[Machine]:
 
 def of_debian(machine: Machine, name: str) -> str:
     """Make a database as Debian's tool does; returns its configuration."""
-    machine.shell(f"pg_createcluster 15 {name} -p 5432 -d /srv/{name} --locale C -- -A trust --no-sync")
-    return f"/etc/postgresql/15/{name}/postgresql.conf"
+    machine.shell(
+        f"pg_createcluster {POSTGRESQL_VERSION} {name} -p 5432 -d /srv/{name} --locale C -- -A trust --no-sync"
+    )
+    return f"/etc/postgresql/{POSTGRESQL_VERSION}/{name}/postgresql.conf"
 
 
 def of_red_hat(machine: Machine, name: str) -> str:
     """The same with the configuration among the data, two sockets, and a log that it writes itself."""
     machine.shell(
         f"install -d -o postgres /srv/{name} /run/postgresql /run/elsewhere",
-        f"{AS_POSTGRES} {POSTGRES}/initdb -D /srv/{name} -A trust --no-sync --locale=C",
+        f"{AS_POSTGRES} {POSTGRESQL_BINDIR}/initdb -D /srv/{name} -A trust --no-sync --locale=C",
         f"echo \"unix_socket_directories = '/var/run/postgresql, /run/elsewhere'\" >>/srv/{name}/postgresql.conf",
         f"echo 'logging_collector = on' >>/srv/{name}/postgresql.conf",
     )
@@ -102,7 +105,7 @@ def of_red_hat(machine: Machine, name: str) -> str:
 
 def data_at(machine: Machine, host: str) -> str:
     """The folder of the database that answers there."""
-    return machine.shell(f"{POSTGRES}/psql -h {host} -U postgres -Atc 'SHOW data_directory'")
+    return machine.shell(f"{POSTGRESQL_BINDIR}/psql -h {host} -U postgres -Atc 'SHOW data_directory'")
 
 
 def mariadb(machine: Machine, name: str, socket: str, more: str = "") -> dict[str, str]:
@@ -151,14 +154,17 @@ def test_postgresql_of_debian_has_its_log_its_tools_and_the_data_that_the_last_f
     config = of_debian(machine, "crane")
     machine.shell(
         "mv /srv/crane /srv/moved",
-        "echo \"data_directory = '/srv/moved'\" >/etc/postgresql/15/crane/conf.d/moved.conf",
+        f"echo \"data_directory = '/srv/moved'\" >/etc/postgresql/{POSTGRESQL_VERSION}/crane/conf.d/moved.conf",
     )
     assert machine.start("postgres-8", "127.0.0.2", config_file=config)[0] == 0
     assert data_at(machine, "127.0.0.2") == "/srv/moved"
     assert "online" in machine.shell("pg_lsclusters")
-    machine.shell("pg_ctlcluster 15 crane reload")
+    machine.shell(f"pg_ctlcluster {POSTGRESQL_VERSION} crane reload")
     assert eventually(
-        lambda: "received SIGHUP" in machine.shell("cat /var/log/postgresql/postgresql-15-crane.log")
+        lambda: (
+            "received SIGHUP"
+            in machine.shell(f"cat /var/log/postgresql/postgresql-{POSTGRESQL_VERSION}-crane.log")
+        )
     )
 
 
@@ -271,7 +277,7 @@ def test_postgresql_gets_the_variables_of_its_environment_file(machine: Machine)
         file(variables, "ARCHIVE = 'it''s here' # comment\ninclude '/srv/private'\n"),
     )
     assert machine.start("postgres-8", "127.0.0.2", config_file=config)[0] == 0
-    machine.shell(f"{POSTGRES}/psql -U postgres -c \"COPY (SELECT 1) TO PROGRAM 'cat; env >seen'\"")
+    machine.shell(f"{POSTGRESQL_BINDIR}/psql -U postgres -c \"COPY (SELECT 1) TO PROGRAM 'cat; env >seen'\"")
     seen = machine.shell("cat /srv/main/seen").splitlines()
     assert {"ARCHIVE=it's here", "HOME=/var/lib/postgresql", "LANG=C"} <= set(seen)
     assert "OF_ROOT=hidden" not in seen

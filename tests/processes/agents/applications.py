@@ -5,9 +5,9 @@ import sys
 from pathlib import Path
 
 from msgspec import Struct
+from tests.support.distribution import POSTGRESQL_BINDIR
 from tests.support.podman_host import IMAGE, USR
 
-POSTGRES = "/usr/lib/postgresql/15/bin"
 MODULES = "/usr/lib/apache2/modules"
 DATA = "/run/data"  # below it each server has its file system
 
@@ -113,7 +113,7 @@ SERVERS = {
         kind="xfs",
         setup="install -d -o postgres pg\n"
         "setpriv --reuid postgres --regid postgres --clear-groups "
-        f'{POSTGRES}/initdb -D "$PWD/pg" -A trust --no-sync --locale=C >/dev/null',
+        f'{POSTGRESQL_BINDIR}/initdb -D "$PWD/pg" -A trust --no-sync --locale=C >/dev/null',
         element='<ip address="10.1.4.152"/>'
         f'<postgres-8 name="db" config_file="{DATA}/postgres/pg/postgresql.conf"/>',
         write="psql -qU postgres -c 'CREATE TABLE t (c TEXT)' -c \"INSERT INTO t VALUES ('row')\"",

@@ -4,13 +4,14 @@ from msgspec import json
 from msgspec.structs import replace
 from tests.contract.agents.conformance.entry import FREEZE, Entry, Reload, Sample
 from tests.processes.agents.applications import SKIP_JARS, ZONE, file
+from tests.support.distribution import POSTGRESQL_CLUSTER, POSTGRESQL_CONFIG, POSTGRESQL_DATA
 
 from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
 
 GET = "curl -fsS -m 20"
 DIG = "dig +tcp +tries=1 +short TXT"
 PSQL = "runuser -u postgres -- psql -XAtc"
-POSTGRESQL_CONF = "/etc/postgresql/15/main/postgresql.conf"
+POSTGRESQL_CONF = f"{POSTGRESQL_CONFIG}/postgresql.conf"
 
 
 def hide(*directories: str) -> str:
@@ -193,11 +194,11 @@ MARIADB = Entry(
 POSTGRES = Entry(
     type="postgres-8",
     parameters={"config_file": POSTGRESQL_CONF},
-    setup="[ -d /etc/postgresql/15/main ] || pg_createcluster 15 main",
+    setup=f"[ -d {POSTGRESQL_CONFIG} ] || pg_createcluster {POSTGRESQL_CLUSTER}",
     serves=f"pg_isready -h $ADDRESS; {PSQL} 'SELECT 1'",
     samples=list_samples(POSTGRESQL_CONF, "work_mem = much"),
     # Opening a FIFO blocks, as does any file on a disk that hangs.
-    fault="cd /var/lib/postgresql/15/main; rm PG_VERSION; mkfifo PG_VERSION",
+    fault=f"cd {POSTGRESQL_DATA}; rm PG_VERSION; mkfifo PG_VERSION",
     slow_down=FREEZE,
     reload=append_to(
         POSTGRESQL_CONF, "work_mem = 7MB", "work_mem = much", f"{PSQL} 'SHOW work_mem' | grep 7MB"
@@ -206,7 +207,7 @@ POSTGRES = Entry(
 
 REPLICA = Entry(
     type="postgresql-replica",
-    parameters={"directory": "/var/lib/postgresql/15/main", "password": "0123456789abcdef"},
+    parameters={"directory": POSTGRESQL_DATA, "password": "0123456789abcdef"},
     variables={ORDER_VARIABLE: json.encode(ReplicaOrder(node="vapp1", nodes=("vapp1", "vapp2"))).decode()},
     setup=POSTGRES.setup,
     serves=POSTGRES.serves,
