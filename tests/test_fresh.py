@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 from tests.fresh import FreshError, find_whole_tier, main, require_no_mounts, select_pip_settings
-from tests.runner.slow_results import read_results, read_tier_results, write_result
 
 
 def test_pip_settings_follow_their_precedence_and_name_no_local_index() -> None:
@@ -47,13 +46,3 @@ def test_unknown_command_is_refused_before_a_system_is_prepared(tmp_path: Path) 
 )
 def test_only_a_whole_tier_is_recorded(command: str, tier: str | None) -> None:
     assert find_whole_tier(command.split()) == tier
-
-
-def test_result_of_a_tier_is_kept_beside_those_of_files(tmp_path: Path) -> None:
-    file = "tests/machines/test_a.py"
-    (tmp_path / file).parent.mkdir(parents=True)
-    (tmp_path / file).touch()
-    write_result(tmp_path, "debian13:system", "passed", "1234abcd", 900)
-    write_result(tmp_path, file, "failed", "1234abcd", 1)
-    assert read_tier_results(tmp_path)["debian13:system"].outcome == "passed"
-    assert list(read_results(tmp_path)) == [file]  # --stalest runs only files

@@ -193,7 +193,9 @@ def main() -> None:
     except pytest.UsageError as error:
         sys.exit(str(error))
     if obstacles:
-        remedy = "run a file with: ./run test --stalest MINUTES; a tier with: ./run fresh RELEASE test --tier NAME"
+        remedy = (
+            "run a file with: ./run test --stalest MINUTES; a tier with: ./run fresh RELEASE test --tier NAME"
+        )
         sys.exit("\n".join([*obstacles, remedy]))
 
 

@@ -3,7 +3,14 @@
 import subprocess
 
 import pytest
-from tests.runner.slow_results import RECORD, describe_commit, find_release_obstacles, read_results, run_git
+from tests.runner.slow_results import (
+    RECORD,
+    describe_commit,
+    find_release_obstacles,
+    read_results,
+    run_git,
+    write_result,
+)
 
 
 def add_commit(root, subject, *options):
@@ -52,3 +59,11 @@ def test_release_accepts_only_a_recent_pass_in_the_history(tmp_path, release):
         "test_unknown.py: passed at 0123abcd, which is not an ancestor of HEAD",
         f"test_expired.py: has not passed since the release {release}",
     ]
+
+
+def test_release_needs_a_recent_pass_of_each_recorded_tier(tmp_path, release):
+    write_result(tmp_path, "debian13:system", "passed", release, 900)
+    write_result(tmp_path, "tests/machines/test_new.py", "failed", release, 1)  # rewrites all rows
+    assert "debian13:system" not in read_results(tmp_path)  # --stalest runs only files
+    obstacles = [*find_release_obstacles(tmp_path, release)]
+    assert obstacles[-1] == f"debian13:system: has not passed since the release {release}"
