@@ -100,7 +100,7 @@ class Site:
         return self.api.get(f"/api{ONE}").json
 
     def fetch_config(self) -> str:
-        return self.api.get(f"/api{ONE}/config").json["text"]
+        return str(self.api.get(f"/api{ONE}/config").json["text"])
 
     def list_owners(self) -> dict[str, str]:
         """Return the node of each started service, as the nodes report it to the console."""
@@ -122,7 +122,7 @@ class Site:
 
 
 @contextmanager
-def open_site(**options: object) -> Iterator[Site]:
+def open_site(**options: Any) -> Iterator[Site]:
     """Start a lab and a console. The lab in the directory CONSOLE_LAB is reused, and stays up afterwards."""
     with ExitStack() as stack:
         directory = Path(KEPT_LAB or f"{stack.enter_context(tempfile.TemporaryDirectory(prefix='sfui'))}/lab")
@@ -188,7 +188,7 @@ class User:
 
     def read(self, selector: str) -> str:
         self.see(selector)
-        return self.page.run(f"document.querySelector({json.dumps(selector)}).innerText")
+        return str(self.page.run(f"document.querySelector({json.dumps(selector)}).innerText"))
 
     def choose_action(self, row: str, label: str) -> None:
         """Open the menu of a table row or a node's card, and choose an action."""
@@ -211,7 +211,7 @@ class User:
         self.follow(name, ".tabs")
 
     def count(self, selector: str) -> int:
-        return self.page.run(f"document.querySelectorAll({json.dumps(selector)}).length")
+        return int(self.page.run(f"document.querySelectorAll({json.dumps(selector)}).length"))
 
     def await_count(self, selector: str, count: int) -> None:
         self.page.until(f"document.querySelectorAll({json.dumps(selector)}).length === {count}", WAIT_S)
@@ -288,7 +288,8 @@ def _serve_beside_console(site: Site, handler: type) -> Iterator[int]:
 @contextmanager
 def receive_alerts(site: Site) -> Iterator[tuple[int, list[bytes], int, list[str]]]:
     """Run a mail server and a webhook beside the console. Yield the port of each, and what it has received."""
-    mails, posts = [], []
+    mails: list[bytes] = []
+    posts: list[str] = []
 
     class Webhook(http.server.BaseHTTPRequestHandler):
         def do_POST(self) -> None:
