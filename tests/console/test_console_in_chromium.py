@@ -142,6 +142,24 @@ def test_log_follows_new_lines(page: Chromium, nodes: StandIns) -> None:
     page.until("document.querySelector('pre').innerText.endsWith('<b>second')")
 
 
+def test_late_response_does_not_replace_a_newer_section(page: Chromium) -> None:
+    text = page.run("""import("/static/loads.js").then(async ({ loadParts }) => {
+      const main = document.createElement("div"), realFetch = fetch, responders = [];
+      main.innerHTML = '<section data-load="/" data-state="down"><div data-kept></div></section>';
+      window.fetch = () => new Promise((respond) => responders.push(respond));
+      loadParts(main);
+      main.firstChild.dataset.state = "running";
+      main.dispatchEvent(new CustomEvent("standfast:changed"));
+      window.fetch = realFetch;
+      for (const state of ["running", "down"]) {
+        responders.pop()(new Response(`<p class="loaded">${state}</p>`));
+        await new Promise((done) => main.addEventListener("standfast:beat", done));
+      }
+      return main.textContent;
+    })""")
+    assert text == "running"
+
+
 def test_dialog_shows_consequences_and_then_the_output(page: Chromium, nodes: StandIns) -> None:
     first = nodes.nodes["vapp1"]
     restart = Move(service=WEB, source="vapp1", target="vapp1", because="it is restarted on vapp1")

@@ -304,7 +304,8 @@ def test_t10_recover_from_a_failed_stop(site: Site, admin: User, work: Workloads
         admin.see(".subject", "failed")
         admin.see("[data-key=why] .loaded")
         admin.save_screenshots("t10 failed stop")
-        assert admin.read("main").count("target is busy") == 1
+        admin.see("[data-key=history] .events", "target is busy")
+        assert admin.read("main").partition("Recent incidents")[0].count("target is busy") == 1
         fault.unlink()
         admin.press("Retry")
         admin.confirm("Retry")

@@ -20,8 +20,6 @@ from standfast.console.composer.validation import build_resource_trees
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.order import start_order
 
-SHOWN_MAX = 4  # attributes beside a name; the form has all
-
 
 class ResourceRow(Struct, frozen=True, kw_only=True):
     """A resource in the tree, with its redacted attributes."""
@@ -106,7 +104,7 @@ def _build_row(found: LocatedElement, top: str) -> ResourceRow:
         kind=element.name,
         label=label,
         about=agent.shortdesc if agent else "",
-        attributes=tuple(attributes[:SHOWN_MAX]),
+        attributes=tuple(attributes),
         is_shared=element.get("ref") is not None,
         ways=frozenset()
         if found.place == top or element.name == ACTION

@@ -125,7 +125,7 @@ def show_readiness(visit: RequestContext, layout: str) -> Response:
         layout,
         "Services",
         page=select_page(rows, visit.request.query_params.get("page", ""), PAGE_SIZE),
-        hosts={one.name: one.nodes for one in summarize_services(status)} if status else {},
+        services={one.name: one for one in summarize_services(status)} if status else {},
         badges=READINESS_BADGES,
     )
 

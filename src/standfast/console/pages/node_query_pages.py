@@ -10,7 +10,8 @@ from standfast.boot.server.boot_overview import BootStatus, list_recommended_act
 from standfast.cli.doctor.findings import Finding
 from standfast.cli.ledger.why import ServiceExplanation
 from standfast.conf.instances import get_configured_name
-from standfast.console.composer.tree import build_resource_tree, list_resource_groups
+from standfast.console.composer.constraint_list import list_constraints
+from standfast.console.composer.tree import list_resource_groups, shared_resources
 from standfast.console.config.drafts import parse_draft_text
 from standfast.console.http_errors import RequestError
 from standfast.console.pages.badges import get_resource_badge
@@ -24,7 +25,13 @@ from standfast.console.pages.node_queries import (
 )
 from standfast.console.pages.page_rendering import get_requested_cluster, render_cluster_tab
 from standfast.console.pages.paging import select_page
-from standfast.console.pages.timeline import SPANS, TimelineReport, build_chart, prepare_report
+from standfast.console.pages.timeline import (
+    SPANS,
+    TimelineReport,
+    build_chart,
+    describe_availability,
+    prepare_report,
+)
 from standfast.console.pages.timeline_events import EVENTS_PER_PAGE, list_events
 from standfast.console.web.request_context import RequestContext
 from standfast.ids import ServiceName
@@ -59,15 +66,23 @@ async def show_resources(visit: RequestContext) -> Response:
     """Show a service's resources according to the active configuration."""
     service, version = get_requested_service(visit), str(get_requested_cluster(visit).config_version)
     said = await run_read_only_command(visit, ("standfast", "config", "show", version))
-    root, error = None, said.error or said.errors.strip()
+    root, shared, rule_texts, error = None, {}, {}, said.error or said.errors.strip()
     if not error:
         document = parse_draft_text(said.output)
-        places = {f"{one.kind}:{one.label}": one.place for one in list_resource_groups(document)}
-        place = places.get(service.service or service.name)
-        root = None if place is None else build_resource_tree(document, place)
-    badge = partial(get_resource_badge, service)
+        groups = {f"{one.kind}:{one.label}": one for one in list_resource_groups(document)}
+        root = groups.get(service.service or service.name)
+        shared = {one.name: one for one in shared_resources(document)}
+        rule_texts = {row.key: row.text for row in list_constraints(document)}
     return render_cluster_tab(
-        visit, "resources.html", "Services", service=service, root=root, get_resource_badge=badge, error=error
+        visit,
+        "resources.html",
+        "Services",
+        service=service,
+        root=root,
+        shared=shared,
+        rule_texts=rule_texts,
+        get_resource_badge=partial(get_resource_badge, service),
+        error=error,
     )
 
 
@@ -170,11 +185,12 @@ async def show_service_history(visit: RequestContext) -> Response:
     service = get_requested_service(visit)
     name = service.service or service.name
     report, error = await _fetch_report(visit, "30d")
-    chart, incidents = None, []
+    chart, availabilities, incidents = None, [], []
     if report is not None:
         rows = tuple(row for row in report.timeline if get_configured_name(ServiceName(row.name)) == name)
         chart = build_chart(replace(report, timeline=rows))
-        incidents = [event for event in list_events(report) if event.is_incident and name in event.services]
+        availabilities = [describe_availability(report, row) for row in rows]
+        incidents = [event for event in list_events(report, service=name) if event.is_incident]
     return render_cluster_tab(
         visit,
         "service_history.html",
@@ -183,6 +199,7 @@ async def show_service_history(visit: RequestContext) -> Response:
         report=report,
         error=error,
         chart=chart,
+        availabilities=availabilities,
         incidents=incidents[:INCIDENTS_MAX],
     )
 

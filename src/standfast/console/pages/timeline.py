@@ -192,6 +192,17 @@ def _summarize_lane(report: TimelineReport, row: TimelineRow, degraded_ms: int) 
     return word
 
 
+def describe_availability(report: TimelineReport, row: TimelineRow) -> str:
+    """Return the share of its recorded time for which a service ran, or "" if none is recorded."""
+    total_ms = sum(one.until_ms - one.from_ms for one in row.stretches)
+    up_ms = sum(one.until_ms - one.from_ms for one in row.stretches if one.is_up)
+    if not total_ms:
+        return ""
+    percent = 100_000 * up_ms // total_ms / 1000  # never rounded up to 100
+    bound = "at most " if _sum_unknown_ms(report, row.name) else ""
+    return f"{label_service(row.name)} was available for {bound}{percent:g}% of {format_duration(total_ms)}."
+
+
 def is_uncertain(absence: Absence) -> bool:
     """Whether most of an absence may lie before its known start, as after a power loss of all nodes."""
     return absence.until_ms is not None and absence.unsure_ms >= max(

@@ -53,12 +53,19 @@ class Event(Struct, frozen=True, kw_only=True):
     services: frozenset[str] = frozenset()  # the configured names of those that it affected
 
 
-def list_events(report: TimelineReport, search: str = "") -> tuple[Event, ...]:
-    """Return the report's events that contain all words of `search`, newest first."""
+def list_events(report: TimelineReport, search: str = "", service: str = "") -> tuple[Event, ...]:
+    """Return the report's events that contain all words of `search`, newest first.
+
+    With a `service`, return only the events that affected it, without their effects on other services.
+    """
     found = []
     for event in _iter_events(replace(report, deeds=complete_report(report).deeds)):
+        if service and service not in event.services:
+            continue
         words = _join_words(event)
         effects = [one for one in event.effects if contains_words(f"{words} {_join_words(one)}", search)]
+        if service:
+            effects = [one for one in effects if not one.services or service in one.services]
         if effects or contains_words(words, search):
             shown = effects[:EFFECTS_MAX]
             steps = dict.fromkeys(step for one in (event, *shown) for step in one.steps)
@@ -135,6 +142,7 @@ def _list_incident_events(incident: Incident, report: TimelineReport) -> list[Ev
             + _format_period(one.from_ms, one.until_ms, report.until_ms),
             badge=Badge("warn", "Degraded"),
             why=one.why,
+            services=frozenset({get_configured_name(ServiceName(one.service))}),
         )
         for one in incident.partial
     )
@@ -344,6 +352,7 @@ def _build_outage_event(outage: Outage, *, has_cause: bool = True) -> Event:
         why="; ".join(causes),
         keywords=outage.why,
         steps=_omit_single_step(outage.steps),
+        services=frozenset({get_configured_name(ServiceName(outage.service))}),
     )
 
 

@@ -67,6 +67,15 @@ def test_own_failures_are_not_blamed_on_a_lost_node_or_on_each_other():
     assert [len(entry) for entry in summarize(report)] == [1, 1, 1]
 
 
+def test_events_of_one_service_omit_the_other_services():
+    others = (replace(DB, service=f"service:a{n}") for n in range(EFFECTS_MAX))
+    report = replace(LOST, outages=(*others, DB))
+    for name in ("db", "kv"):
+        (event,) = list_events(report, service=f"service:{name}")
+        assert ([one.subject for one in (event, *event.effects)], event.omitted) == (["vapp3", name], 0)
+    assert list_events(report, service="service:a") == ()
+
+
 def test_search_finds_a_service_that_a_long_entry_omits():
     report = replace(
         LOST, outages=tuple(replace(DB, service=f"service:s{n}") for n in range(30)), degraded=()
