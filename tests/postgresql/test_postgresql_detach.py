@@ -11,6 +11,7 @@ from tests.contract.agents.postgresql_copies import MARKS, Copy, create_template
 from tests.support.waiting import eventually
 
 from standfast.wire.postgresql_names import derive_standby_name
+from standfast.wire.replica_agent import ReplicaState
 
 pytestmark = MARKS
 
@@ -84,3 +85,45 @@ def test_setting_of_the_agents_database_does_not_hide_that_of_the_server(templat
         assert "synchronous_commit is local" in a.wait_for(lambda report: report.has_drifted).problem
         a.query("alter system set synchronous_commit = 'True'", "select pg_reload_conf()")
         a.wait_for(lambda report: report.has_passed_barrier and not report.has_drifted)
+
+
+def test_copy_with_damaged_wal_has_no_final_position(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        a.synchronize(b)
+        os.kill(startup := b.find_pid("startup"), signal.SIGSTOP)
+        a.query("insert into t select generate_series(1, 2000)")
+        location = "select file_name, file_offset from pg_walfile_name_offset(pg_current_wal_insert_lsn())"
+        name, offset = a.query(location).split("|")
+        a.query("insert into t select generate_series(1, 2000)")
+        a.crash()
+        with (b.data / "pg_wal" / name).open("r+b") as segment:
+            segment.seek(int(offset) + 8)
+            segment.write(b"\xff" * 8)
+        os.kill(startup, signal.SIGCONT)
+        b.give_order(requires_quorum=True, must_detach=True)
+        report = b.wait_for(lambda report: "cannot replay all WAL" in report.problem)
+        assert (report.state, report.is_detached) == (ReplicaState.RECOVERING, False)
+
+
+def test_copy_whose_wal_ends_in_an_incomplete_record_is_promoted(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        a.synchronize(b)
+        a.query("insert into t values (1)")
+        os.kill(receiver := b.find_pid("walreceiver"), signal.SIGSTOP)
+        message = (
+            "select pg_logical_emit_message(true, 'x', repeat('x', 30000000))"  # more than the sockets hold
+        )
+        start = a.query("select pg_current_wal_insert_lsn()")
+        a.query("set synchronous_commit = local", message)
+        eventually(
+            lambda: a.query(f"select 1 from pg_stat_replication where sent_lsn > '{start}'::pg_lsn + 9000")
+        )
+        a.crash()
+        os.kill(receiver, signal.SIGCONT)
+        eventually(lambda: b.query(f"select 1 where pg_last_wal_receive_lsn() > '{start}'::pg_lsn + 9000"))
+        b.give_order(requires_quorum=True, must_detach=True)
+        assert b.wait_for(lambda report: report.is_detached).replay_lag > 0
+        b.promote()
+        assert b.query("select n from t") == "1"

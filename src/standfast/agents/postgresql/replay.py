@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s
-from standfast.agents.postgresql import processes, settings, sql
+from standfast.agents.postgresql import processes, settings, sql, stopped_wal
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance
 from standfast.agents.postgresql.locked_standby import inspect_standby
 from standfast.agents.postgresql.observation import (
@@ -83,6 +83,15 @@ def repair_replay(instance: Instance, view: StandbyView, out: TextIO) -> bool:
     return False
 
 
+def has_unreadable_wal(instance: Instance, view: StandbyView) -> bool:
+    """Return whether the replay waits for more WAL although the server has received its next record.
+
+    If that lasts, the file is damaged, and a promotion would discard commits that this copy has confirmed.
+    """
+    is_short = view.is_wal_exhausted and view.replayed < view.position
+    return is_short and stopped_wal.has_complete_record(instance, view.timeline, view.replayed, view.position)
+
+
 def finish_replay(instance: Instance, out: TextIO) -> StandbyView:
     """Let a standby that is about to be promoted replay all that it has received, whatever its sessions do.
 
@@ -97,7 +106,7 @@ def finish_replay(instance: Instance, out: TextIO) -> StandbyView:
             continue
         _release_replay(instance, view)
         is_replaying = view.replayed < view.position and not view.is_wal_exhausted
-        if not (view.is_paused or view.is_blocked or is_replaying):
+        if not (view.is_paused or view.is_blocked or is_replaying or has_unreadable_wal(instance, view)):
             return view
     raise OperationError(Exit.GENERIC, "the server has not finished its replay")
 

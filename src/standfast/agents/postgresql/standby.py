@@ -195,6 +195,10 @@ def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
         return _report_recovery(instance, "its WAL receiver has not exited yet")
     if replay.repair_replay(instance, view, out):
         return _report_recovery(instance)
+    if not order.source and replay.has_unreadable_wal(instance, view):
+        return _report_recovery(
+            instance, "it cannot replay all WAL that it has received; see the server's log"
+        )
     is_loaded = view.conninfo == settings.build_primary_conninfo(instance)
     if not is_loaded:
         settings.write_settings(instance)

@@ -1,4 +1,4 @@
-"""Reads from the files of a stopped primary where its WAL ends, so that a failover need not wait for its server.
+"""Reads from the files where the WAL ends, so that a failover need not wait for the server of a stopped primary.
 
 Source: the PostgreSQL sources, access/xlog_internal.h and access/xlogrecord.h.
 """
@@ -46,6 +46,16 @@ def read_final_position(instance: Instance) -> int:
     return compute_record_end(control.checkpoint, length, layout) if 0 < length < layout.page_bytes else 0
 
 
+def has_complete_record(instance: Instance, timeline: int, start: int, end: int) -> bool:
+    """Return whether the record at `start`, valid or not, lies before `end`. Raises OperationError."""
+    layout = WalLayout(*instance.read_wal_sizes())
+    if start % layout.page_bytes == 0:
+        start += _SHORT_HEADER_BYTES if start % layout.segment_bytes else _LONG_HEADER_BYTES
+    length = max(_RECORD_LENGTH.size, _read_wal_field(instance, _RECORD_LENGTH, start, layout, timeline))
+    pages_max = (start % layout.page_bytes + length) // (layout.page_bytes - _LONG_HEADER_BYTES)
+    return start + length + pages_max * _LONG_HEADER_BYTES <= end
+
+
 def has_long_recovery(instance: Instance, limit_bytes: int) -> bool:
     """Return whether a primary has crashed with more than `limit_bytes` of WAL to replay."""
     values = _read_control_data(instance) if instance.read_control_file().is_in_production else None
@@ -70,10 +80,14 @@ def _parse_layout(values: dict[str, str]) -> WalLayout:
     return WalLayout(int(values["Bytes per WAL segment"]), int(values["WAL block size"]))
 
 
-def _read_wal_field(instance: Instance, field: struct.Struct, position: int, layout: WalLayout) -> int:
-    """Return a number at a position on the timeline of the last checkpoint, or 0 if its segment does not exist."""
+def _read_wal_field(
+    instance: Instance, field: struct.Struct, position: int, layout: WalLayout, timeline: int = 0
+) -> int:
+    """Return a number in the WAL, or 0 if its segment does not exist. The default timeline is the last checkpoint's."""
     high, low = divmod(position, 2**32)
-    name = f"{instance.read_control_file().timeline:08X}{high:08X}{low // layout.segment_bytes:08X}"
+    name = (
+        f"{timeline or instance.read_control_file().timeline:08X}{high:08X}{low // layout.segment_bytes:08X}"
+    )
     try:
         with (instance.data / "pg_wal" / name).open("rb") as segment:
             segment.seek(position % layout.segment_bytes)
