@@ -52,7 +52,8 @@ class HungAgents:
         No other agent of the service may be running during the call. Raises OSError if the PID files are unreadable.
         """
         self._drop_exited()
-        records = frozenset(f"{quote_file_name(service)}.{operation}" for operation in _ACTING)
+        prefix = quote_file_name(service)
+        records = frozenset(f"{prefix}.{operation}" for operation in _ACTING)
         found = {agent.marker_file.name: "" for agent in self._agents if agent.record in records}
         marker_files = [note for note in self._directory.glob("*") if _parse_record_name(note) in records]
         for note in marker_files:

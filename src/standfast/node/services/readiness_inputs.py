@@ -86,6 +86,11 @@ def collect_service_needs(
     )
 
 
+def has_service_operations(state: ClusterState) -> bool:
+    """Return True while services start or stop, or new ones are probed. A check would delay that, and soon be outdated."""
+    return any(one.intent is not None or (one.is_new and one.may_run_on) for one in state.services)
+
+
 def list_virtual_ips(services: Iterable[ServiceToCheck]) -> tuple[str, ...]:
     """Return the addresses of the `ip` resources, and of third-party agents such as IPaddr2."""
     resources = (one for service in services for one in service.resources)

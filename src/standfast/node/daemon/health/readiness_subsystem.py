@@ -29,6 +29,7 @@ from standfast.node.services.readiness_inputs import (
     add_findings,
     collect_service_needs,
     compare_account_ids,
+    has_service_operations,
     limit_results,
     list_virtual_ips,
     localize_agents,
@@ -57,7 +58,7 @@ from standfast.wire.readiness import (
 INTERVAL_S = 90.0  # between checks of all services, and the timeout of one
 RETRY_S = 15.0  # between checks of the services that are not ready
 SETTLE_S = 2.0  # after a change, so that one check covers a whole failover and does not compete with it
-SETTLE_ROUNDS_MAX = 10  # while services keep starting or stopping
+SETTLE_ROUNDS_MAX = 10  # while services keep being probed, started or stopped
 FAILBACK_WAIT_S_MAX = 5.0  # how long failbacks wait for the first check
 WARNINGS_MAX = 4
 
@@ -189,7 +190,7 @@ class ReadinessSubsystem(Subsystem):
         for _ in range(SETTLE_ROUNDS_MAX):
             await asyncio.sleep(SETTLE_S)
             state = self._get_state()
-            if state is None or all(record.intent is None for record in state.services):
+            if state is None or not has_service_operations(state):
                 return
 
     async def _check_services(

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 from msgspec import json
 
+from standfast.cluster.participant import create, step
 from standfast.cluster.tests.constrained_cluster import EMPTY_NODES, ConstrainedCluster, load_config
 from standfast.cluster.tests.test_readiness import WEB, report
 from standfast.node.daemon.health.readiness_process import CHILDREN_MAX, CheckerRunner
@@ -23,6 +24,19 @@ def test_input_includes_indirect_providers_and_missing_agents():
     needs = inputs.collect_service_needs(config, build_trees(config.rm, BUILTIN_AGENTS), {})
     assert "fs" in [one.type for one in needs.services["service:web"].providers]
     assert (needs.mount_points, list(needs.load_failures)) == (("/srv",), ["service:db"])
+
+
+def test_check_waits_until_a_new_service_has_been_probed():
+    cluster = ConstrainedCluster()
+    cluster.update('<service name="new" autostart="0"><script name="new" file="/new"/></service>')
+    machine, verdicts = cluster.world.machines[1], {}
+    life = machine.logs()[-1]
+    node = create(life.me, life.config, life.document)
+    for took in machine.took:
+        node, _ = step(node, took.event, took.local_ms, took.wall_s)
+        if (state := node.session.state) and (record := state.service("service:new")):
+            verdicts[len(record.may_run_on)] = inputs.has_service_operations(state)
+    assert verdicts == {3: True, 2: True, 1: True, 0: False}
 
 
 def test_user_id_is_compared_with_the_owner_even_after_its_loss():
