@@ -18,6 +18,7 @@ from standfast.devtools.simulation.faults.fault import (
     AskVotes,
     Crash,
     Cut,
+    DiskFull,
     EraseDisk,
     Freeze,
     KillAllDaemons,
@@ -127,9 +128,9 @@ def test_deposed_primary_is_not_adopted_after_the_loss_of_every_store():
     assert "have diverged" in status.text
 
 
-def build_minority(override, *schedule):
+def build_minority(override, *schedule, gap_ms=0):
     """Return a world in which node 1 loses both others, and an operator has made it quorate."""
-    losses = (0, Crash(2, LATE)), (0, Crash(3, LATE))
+    losses = (0, Crash(2, LATE)), (gap_ms, Crash(3, LATE))
     return build_world(
         *sorted((*losses, override), key=lambda one: one[0]), (8_000, AskOverride(1)), *schedule
     )
@@ -152,8 +153,9 @@ def test_minority_acknowledges_no_write_that_the_others_would_lose(override):
 
 
 @OVERRIDES
-def test_minority_continues_after_a_forced_promotion(override):
-    world = build_minority(override)
+@pytest.mark.parametrize("gap_ms", [0, 300], ids=["at once", "during a change of the record"])
+def test_minority_continues_after_a_forced_promotion(override, gap_ms):
+    world = build_minority(override, gap_ms=gap_ms)
     world.time.call_at(FAULT_MS + 20_000, lambda: world.agents.database.force_promotion(world.machines[1]))
     state = run_and_sample(world, nodeid=1)
     assert state.service("primary:s0").state == "started"
@@ -294,6 +296,15 @@ def test_force_is_refused_while_the_lost_primary_may_acknowledge_writes():
     request = ReplicaRequest(id="force", asked_by=2, change=change)
     state = enqueue_operator_request(state, Request(view_id=state.begun_view, request=request))
     assert "standfast fence confirm node1" in str(state.outcomes[-1].text)
+
+
+def test_force_that_reached_one_disk_does_not_outrank_a_later_term():
+    before = (-15_000, Crash(2, 21_000)), (5_000, Crash(1, 18_000)), (16_000, AskOverride(2))
+    after = (17_000, DiskFull(3, 4_000)), (20_000, Crash(2, 17_000)), (20_000, Crash(3, 2_000))
+    world = build_world(*before, *after, nosync=("node3",))
+    world.time.call_at(FAULT_MS + 18_000, lambda: world.agents.database.force_promotion(world.machines[2]))
+    assert run_and_sample(world, 49_000).service("primary:s0").owner == 1
+    assert list_promoted_nodes(world) == [1, 1]
 
 
 def test_forecast_expects_a_failover_without_fencing():

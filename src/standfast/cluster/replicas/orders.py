@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from standfast.cluster.impairment import list_bypassed_nodes
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.deposed_primaries import is_deposed
+from standfast.cluster.replicas.electorates import find_majority_obstacle
 from standfast.cluster.replicas.promotion_rule import contains_log, has_enough_standbys, has_final_position
 from standfast.cluster.replicas.replica_set import ReplicaSet, ReplicationRecord
 from standfast.cluster.replicas.requests import find_discarded_data
@@ -50,7 +51,8 @@ def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrde
     primary is promoted and running.
     """
     replicas, node = state.replicas[view.name], state.name_of(me)
-    record = replicas.record if replicas.is_verified else None
+    # A minority cannot make its record durable, but a force needs the reports of its copies.
+    record = replicas.record if replicas.is_verified and not find_majority_obstacle(state, replicas) else None
     order = ReplicaOrder(node=node, nodes=view.nodes, refuses_reads=node in view.settings.noread)
     order = replace(order, requires_quorum=view.requires_quorum)
     if record is not None:

@@ -93,18 +93,13 @@ def elect_by_comparison(
 
 
 def respect_manual_promotions(election: Election, record: ReplicationRecord, reports: Reports) -> Election:
-    """Keep only the candidates that contain the logs of those on a branch that the cluster has not created.
+    """Keep only the candidates that contain the logs of the copies that have left the recorded branch.
 
     Somebody has promoted a copy by hand. The record knows nothing of its writes, which would otherwise be discarded.
     """
-    if record.is_forced or not record.promotions or not election.candidates:
+    unrecorded = {node: report for node, report in reports.items() if record.branch in report.history[:-1]}
+    if not (unrecorded and election.candidates):
         return election
-    parent = record.promotions[-1].timeline  # of the recorded primary's branch
-    unrecorded = {
-        node: report
-        for node, report in reports.items()
-        if report.identity == record.identity and any(branch.name == parent for branch in report.history[:-2])
-    }
     if recovering := [node for node, report in unrecorded.items() if report.state is ReplicaState.RECOVERING]:
         return Election((), ReasonCode.REPLICA_AWAITS_POSITIONS(nodes=join_nodes(recovering)))
     required = [node for node, report in unrecorded.items() if has_final_position(report)]

@@ -67,7 +67,7 @@ def record_promotion(
     ]
     record = begin_term(last, DataCopy(node, own.data_id), own.identity)
     if last is not None and last.primary == record.primary:
-        record = replace(last, term=record.term, is_forced=False)
+        record = replace(last, term=record.term, is_forced=False, branch=None)
     return change_setting(record, followers, settings)
 
 
@@ -118,6 +118,12 @@ def apply_primary_report(record: ReplicationRecord, fact: ReplicaReported) -> Re
     return replace(
         record, standbys=record.wait_for, guaranteed=record.wait_count, is_sole=not record.wait_for
     )
+
+
+def record_branch(record: ReplicationRecord, report: ReplicaReport) -> ReplicationRecord:
+    """Return the record with its primary's branch. That waits for the barrier, which changes the record anyway."""
+    is_known = report.state is ReplicaState.PRIMARY and report.has_passed_barrier and len(report.history) > 1
+    return replace(record, branch=report.history[-1]) if is_known else record
 
 
 def select_standbys(

@@ -6,7 +6,7 @@ from standfast.cluster.store.durable_store import RecordVersion
 from standfast.ids import NodeId, ServiceName
 from standfast.wire.control.replicas import ChangeReplica, Promotion
 from standfast.wire.reasons import NO_REASON, Reason
-from standfast.wire.replica_agent import ReplicaReport
+from standfast.wire.replica_agent import Branch, ReplicaReport
 
 Electorate = tuple[tuple[str, int], ...]
 """The name and the votes of each node."""
@@ -43,6 +43,7 @@ class ReplicationRecord(Struct, frozen=True, kw_only=True):
     followers: tuple[DataCopy, ...] = ()
     # With requires="quorum": the nodes of former primaries that have not been seen as standbys since.
     deposed: tuple[str, ...] = ()
+    branch: Branch | None = None  # the one that `primary` writes to, once it has passed a barrier
     # With requires="quorum": the votes in cluster.conf, and after a change the earlier ones until this is durable.
     electorates: tuple[Electorate, ...] = ()
 

@@ -155,6 +155,8 @@ def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
     if is_serving:
         if record.primary.node in reports:
             record = record_changes.apply_primary_report(record, replicas.reports[record.primary.node])
+            if state.protocol >= MANUAL_PROMOTIONS_SINCE:
+                record = record_changes.record_branch(record, reports[record.primary.node])
         selected = record_changes.select_standbys(record, replicas.reports, view.running, view.settings)
         selected = [copy for copy in selected if copy not in replicas.discards]
         selected = omit_unpromotable_standbys(selected, replicas.reports, view.settings)

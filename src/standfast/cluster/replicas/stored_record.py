@@ -10,7 +10,11 @@ from msgspec.structs import replace
 from standfast.cluster.entry import Joiner
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.deposed_primaries import update_deposed_nodes
-from standfast.cluster.replicas.electorates import is_quorate_minority, update_electorates
+from standfast.cluster.replicas.electorates import (
+    find_majority_obstacle,
+    is_quorate_minority,
+    update_electorates,
+)
 from standfast.cluster.replicas.replica_set import ReplicaSet, ReplicationRecord
 from standfast.cluster.replication.releases import encode_for_protocol
 from standfast.cluster.state import ClusterState
@@ -28,7 +32,7 @@ from standfast.cluster.store.store_replication import (
     write_record_if_changed,
 )
 from standfast.ids import NodeId, ServiceName
-from standfast.wire.protocol_versions import CLONES_SINCE
+from standfast.wire.protocol_versions import CLONES_SINCE, MAJORITY_VERSIONS_SINCE
 
 
 def put_replica_set(state: ClusterState, name: ServiceName, replicas: ReplicaSet) -> ClusterState:
@@ -47,8 +51,11 @@ def may_write_record(state: ClusterState, view: CloneView) -> bool:
 
     With requires="quorum", that also applies to a minority that an operator has made quorate.
     """
-    return not state.fence.victims or not (
-        state.ballot.table.arbiter or (view.requires_quorum and is_quorate_minority(state))
+    if not state.fence.victims:
+        return True
+    is_minority = view.requires_quorum and is_quorate_minority(state)
+    return not (
+        state.ballot.table.arbiter or is_minority or find_majority_obstacle(state, state.replicas[view.name])
     )
 
 
@@ -57,6 +64,7 @@ def store_record(
 ) -> ClusterState:
     """Write the next revision. With `overrides`, it also outranks the unknown records of absent nodes."""
     last = get_record(state.store, REPLICATION, name).version
+    overrides = overrides and _may_be_outranked(state, state.replicas[name])
     offset = max(record.epoch_offset, last.epoch - state.epoch, state.wall_s * 1000 if overrides else 0)
     record = update_electorates(state, name, update_deposed_nodes(state, name, record))
     record = replace(record, revision=record.revision + 1, epoch_offset=offset)
@@ -96,6 +104,17 @@ def load_record(state: ClusterState, name: ServiceName, joiners: Collection[Join
     is_verified = _is_newest_record(state, replicas, witnesses)
     replicas = replace(replicas, witnesses=tuple(sorted(witnesses)), is_verified=is_verified)
     return _mark_unverified_disks(put_replica_set(state, name, replicas), name)
+
+
+def _may_be_outranked(state: ClusterState, replicas: ReplicaSet) -> bool:
+    """Return False if a majority holds the newest record, so that the present epoch outranks all absent nodes.
+
+    A higher version would then do harm: if it reached only one disk, it would later outrank the majority's records.
+    """
+    is_minority = (
+        state.ballot.table.arbiter or is_quorate_minority(state) or find_majority_obstacle(state, replicas)
+    )
+    return bool(is_minority) or not replicas.is_verified or state.protocol < MAJORITY_VERSIONS_SINCE
 
 
 def _is_newest_record(state: ClusterState, replicas: ReplicaSet, witnesses: Collection[NodeId]) -> bool:

@@ -199,6 +199,7 @@ FIELDS_SINCE: dict[str, int] = {
     "check-proposed-services.has_new_pointer": 6,
     "ReplicaReport.is_detached": 6,
     "ReplicationRecord.deposed": 6,
+    "ReplicationRecord.branch": 6,
     "ReplicationRecord.electorates": 6,
     "Service.requires_fencing": 6,
     "ClusterState.rollback_point": 6,

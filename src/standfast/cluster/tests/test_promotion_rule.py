@@ -16,7 +16,6 @@ from standfast.cluster.replicas.promotion_rule import (
 from standfast.cluster.replicas.record_changes import apply_primary_report, change_setting, select_standbys
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported, ReplicationRecord
 from standfast.conf.policy_model import Replication, ReplicationPolicy
-from standfast.wire.control.replicas import Promotion
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.replica_agent import Branch, ReplicaReport, ReplicaState, StandbyLink
 
@@ -66,14 +65,21 @@ def test_failover_needs_the_final_positions_of_both_standbys(other, candidates):
         ((*FORKED, Branch("3", 7)), ReplicaState.STANDBY, ("d",)),
         ((*FORKED, Branch("3", 7)), ReplicaState.RECOVERING, ()),
         ((*FORKED, Branch("3", 6)), ReplicaState.STANDBY, ()),
+        ((FORKED[0], Branch("2", 4), Branch("3", 7)), ReplicaState.STANDBY, ("b", "c")),
         (FORKED, ReplicaState.STANDBY, ("b", "c", "d")),
         (FORKED, ReplicaState.RECOVERING, ("b", "c")),
     ],
-    ids=["promoted by hand", "and recovering", "and diverged", "only ahead", "only recovering"],
+    ids=[
+        "promoted by hand",
+        "and recovering",
+        "and diverged",
+        "abandoned by a force",
+        "only ahead",
+        "only recovering",
+    ],
 )
 def test_copy_outside_the_record_wins_if_it_has_a_branch_of_its_own(history, state, candidates):
-    promotion = Promotion(term=1, node="a", time_s=0, timeline="1", position=5, is_forced=False)
-    record = replace(RECORD, promotions=(promotion,))
+    record = replace(RECORD, branch=FORKED[-1])
     reports = dict.fromkeys("bc", make_report(7, history=FORKED)) | {
         "d": make_report(9, history=history, state=state)
     }
