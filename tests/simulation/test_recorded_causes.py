@@ -1,5 +1,7 @@
 """What `report` and `why` make of the causes and waits that real state machines record."""
 
+import cProfile
+
 import pytest
 
 from standfast.cluster.participant import create, step
@@ -164,3 +166,13 @@ def test_service_that_makes_way_for_a_moved_one_is_planned(rule: str, node: str)
     assert {(one.why.partition(" asked ")[2], one.is_planned) for one in outages} == {
         (f"to move service:web to {node}", True)
     }
+
+
+def test_work_for_waits_is_proportional_to_the_number_of_new_services() -> None:
+    def count_calls(count: int) -> int:
+        cluster, profile = LoggedCluster(WEB), cProfile.Profile()
+        cluster.update(WEB, *(WEB.replace("web", f"new{number}") for number in range(count)))
+        profile.runcall(cluster.read_log)
+        return sum(one.callcount for one in profile.getstats() if "find_wait" in str(one.code))
+
+    assert 0 < count_calls(12) < 6 * count_calls(3)

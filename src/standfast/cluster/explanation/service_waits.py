@@ -14,10 +14,12 @@ from standfast.cluster.fencing.fence_waivers import list_releasable_services, re
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_name
+from standfast.conf.model import Cluster
 from standfast.ids import ServiceName
 from standfast.services.clones.copy_set import CopySet
 from standfast.services.clones.primaries import find_promotion_obstacle
 from standfast.services.dependencies import build_dependency_graph
+from standfast.services.identity_cache import cache_by_identity
 from standfast.services.scheduler.placement import find_unmet_dependency, rank_candidate_nodes
 from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.record import ServiceRecord, ServiceState
@@ -25,7 +27,8 @@ from standfast.services.state.sorted_records import find_changed_records
 from standfast.wire.ledger import WAIT_BEGAN, WAIT_ENDED, Cause, CauseKind, LedgerLine, WaitKind
 from standfast.wire.reasons import ReasonCode
 
-# With more instances, a change of one service is checked only against its dependents and the other copies of its clone.
+# With more instances, or without rules, a change of one service is checked only against its dependents
+# and the other copies of its clone.
 FULL_SCAN_MAX = 200
 
 _DOWN = (ServiceState.STOPPED, ServiceState.RECOVERING)
@@ -50,6 +53,11 @@ class _WaitFinder:
     @cached_property
     def _context(self) -> SchedulerContext:
         return build_scheduler_context(self._state, self._state.now_ms)
+
+    @property
+    def has_competing_services(self) -> bool:
+        """Whether a service's wait can depend on services other than its dependencies."""
+        return _has_placement_rules(self._state.config) or bool(self._context.placement.conflicts)
 
     def find_wait(self, record: ServiceRecord | None) -> _Wait | None:
         """Return what keeps a stopped service from starting. The obstacles that last longest come first."""
@@ -140,10 +148,10 @@ def build_wait_lines(
 
     A change of the service's state ends its wait without a line.
     """
-    records = _list_affected_records(before, after)
-    if not records:
+    was, now = _WaitFinder(before), _WaitFinder(after)
+    if not (records := _list_affected_records(before, after, (was, now))):
         return
-    was, now, releases = _WaitFinder(before), _WaitFinder(after), _ReleaseFinder(lines)
+    releases = _ReleaseFinder(lines)
     for record in records:
         earlier = before.service(record.name)
         old = was.find_wait(earlier) if earlier is not None and earlier.state is record.state else None
@@ -168,16 +176,26 @@ def _build_line(event: str, service: str, wait: _Wait) -> LedgerLine:
     )
 
 
-def _list_affected_records(before: ClusterState, after: ClusterState) -> list[ServiceRecord]:
+def _list_affected_records(
+    before: ClusterState, after: ClusterState, finders: Iterable[_WaitFinder]
+) -> list[ServiceRecord]:
     """Return the stopped services whose wait the entry may have changed."""
     records: Iterable[ServiceRecord | None] = after.services
     if not _has_cluster_changed(before, after):
         if before.services is after.services:
             return []
-        if len(after.services) > FULL_SCAN_MAX:
+        is_large = len(after.services) > FULL_SCAN_MAX
+        if not is_large and all(one.state not in _DOWN for one in after.services):
+            return []
+        if is_large or not any(one.has_competing_services for one in finders):
             changed = find_changed_records(before.services, after.services)
             records = map(after.service, sorted({n for one in changed for n in _iter_related(one, after)}))
     return [record for record in records if record is not None and record.state in _DOWN]
+
+
+@cache_by_identity
+def _has_placement_rules(config: Cluster) -> bool:
+    return any(one.exclusive or one.clone or one.rules or one.demand for one in config.rm.services)
 
 
 def _has_cluster_changed(before: ClusterState, after: ClusterState) -> bool:
