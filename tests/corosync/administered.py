@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 from tests.corosync.booted import ROOT, BootedMachine, reason_against, some_machines
 from tests.fencing import bmc
+from tests.support.distribution import PACKAGE_TARGET
 from tests.support.waiting import eventually
 
 BMC_PASSWORD = "s3cret"
@@ -39,10 +40,10 @@ systemctl start systemd-user-sessions
 
 
 def build_package(directory: Path, *options: str) -> Path:
-    """Build the Debian 12 package from this checkout."""
+    """Build this distribution's package from the checkout."""
     if reason := reason_against():
         pytest.skip(reason)
-    command = (sys.executable, "-m", "packages", "debian12", "--into", directory, *options)
+    command = (sys.executable, "-m", "packages", PACKAGE_TARGET, "--into", directory, *options)
     environ = {**os.environ, "DPKG_DEB_COMPRESSOR_TYPE": "none"}
     subprocess.run(command, cwd=ROOT, check=True, env=environ, stdin=subprocess.DEVNULL)
     (package,) = directory.glob("*.deb")

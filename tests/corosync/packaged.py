@@ -10,6 +10,7 @@ from pathlib import Path
 
 from tests.corosync.booted import KEY, ROOT, BootedMachine
 from tests.manual.pages import read_example
+from tests.support.distribution import PACKAGE_SUFFIX
 from tests.support.releases import COMMITS, extract_release
 
 LIBRARIES = "/var/lib/libraries"
@@ -34,6 +35,7 @@ def released_source(folder: Path) -> Path:
 
 def type_in(machine: BootedMachine, block: str, folder: str = str(ROOT)) -> str:
     """Run a block of commands in a folder of the machine, as root does; each has to succeed."""
+    block = re.sub(r"~deb\d+", PACKAGE_SUFFIX, block)  # the pages name one release's package
     return machine.must("bash", "-ec", f"cd {folder}\n{block}", timeout_s=TYPED_S_MAX)
 
 
