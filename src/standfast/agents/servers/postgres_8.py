@@ -32,7 +32,8 @@ _OF_DEBIAN = re.compile(r"/etc/postgresql/([^/]+)/([^/]+)/postgresql\.conf")
 _PROGRAMS = ("/usr/lib/postgresql/{}/bin/postgres", "/usr/pgsql-{}/bin/postgres")
 _ACCEPTS = frozenset(("ready", "standby"))
 _LIBRARY = Path("/usr/share/perl5/PgCommon.pm")
-_PRINT_VARIABLES = r'%v = PgCommon::read_conf_file(shift); print "$_=$v{$_}\0" for keys %v'
+# The 1 skips an included file that cannot be opened, as pg_ctlcluster does. Debian 12's parser always skips it.
+_PRINT_VARIABLES = r'%v = PgCommon::read_conf_file($ARGV[0], 1); print "$_=$v{$_}\0" for keys %v'
 
 
 def _split_options(env: Mapping[str, str]) -> list[str]:
