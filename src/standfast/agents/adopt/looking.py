@@ -72,7 +72,8 @@ _SYSTEM_UNITS = (
 )
 _COVERED_BY_AGENTS = (  # variables of the distributions' units that the agents set, or replace by options
     r"(APACHE_STARTED_BY_SYSTEMD|CATALINA_(HOME|BASE|TMPDIR)|PGDATA|PG_OOM_ADJUST_\w+|_WSREP_\w+)=.*"
-    r"|JAVA_OPTS=-Djava\.awt\.headless=true|LANG=C"
+    r"|JAVA_OPTS=-Djava\.awt\.headless=true|LANG=C|SMBDOPTIONS="
+    r"|SLAPD_(CONF|GROUP|OPTIONS|PIDFILE|SENTINEL_FILE|SERVICES|USER)=.*"
 )
 # the systemd agent's interval
 _FREQUENT_CHECK = ConfElement("action", {"name": "status", "depth": "0", "interval": "10s"})
