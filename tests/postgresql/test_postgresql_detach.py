@@ -87,7 +87,8 @@ def test_setting_of_the_agents_database_does_not_hide_that_of_the_server(templat
         a.wait_for(lambda report: report.has_passed_barrier and not report.has_drifted)
 
 
-def test_copy_with_damaged_wal_has_no_final_position(template: Path) -> None:
+@pytest.mark.parametrize("is_switched", [False, True], ids=["within a page", "at a page boundary"])
+def test_copy_with_damaged_wal_has_no_final_position(template: Path, is_switched: bool) -> None:
     with open_copies(template) as (a, b):
         b.follow(a)
         a.synchronize(b)
@@ -96,10 +97,15 @@ def test_copy_with_damaged_wal_has_no_final_position(template: Path) -> None:
         location = "select file_name, file_offset from pg_walfile_name_offset(pg_current_wal_insert_lsn())"
         name, offset = a.query(location).split("|")
         a.query("insert into t select generate_series(1, 2000)")
+        if is_switched:
+            a.query("select pg_switch_wal()")
+            eventually(
+                lambda: a.query("select 1 from pg_stat_replication where flush_lsn = pg_current_wal_lsn()")
+            )
         a.crash()
         with (b.data / "pg_wal" / name).open("r+b") as segment:
-            segment.seek(int(offset) + 8)
-            segment.write(b"\xff" * 8)
+            segment.seek(int(offset))
+            segment.write(b"\x1f" * 64)
         os.kill(startup, signal.SIGCONT)
         b.give_order(requires_quorum=True, must_detach=True)
         report = b.wait_for(lambda report: "cannot replay all WAL" in report.problem)

@@ -89,7 +89,9 @@ def has_unreadable_wal(instance: Instance, view: StandbyView) -> bool:
     If that lasts, the file is damaged, and a promotion would discard commits that this copy has confirmed.
     """
     is_short = view.is_wal_exhausted and view.replayed < view.position
-    return is_short and stopped_wal.has_complete_record(instance, view.timeline, view.replayed, view.position)
+    return is_short and not stopped_wal.is_incomplete_record(
+        instance, view.timeline, view.replayed, view.position
+    )
 
 
 def finish_replay(instance: Instance, out: TextIO) -> StandbyView:

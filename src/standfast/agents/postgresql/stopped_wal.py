@@ -1,6 +1,6 @@
 """Reads from the files where the WAL ends, so that a failover need not wait for the server of a stopped primary.
 
-Source: the PostgreSQL sources, access/xlog_internal.h and access/xlogrecord.h.
+Source: the PostgreSQL sources, access/xlog_internal.h, access/xlogrecord.h and XLogSendPhysical in walsender.c.
 """
 
 import struct
@@ -12,6 +12,7 @@ from standfast.agents.postgresql.instance import Instance
 from standfast.agents.postgresql.timelines import parse_lsn
 
 _PAGE_ADDRESS = struct.Struct("=8xQ")  # xlp_pageaddr; a recycled page has an earlier one
+_REMAINDER = struct.Struct("=16xI")  # xlp_rem_len
 _RECORD_LENGTH = struct.Struct("=I")  # xl_tot_len
 _SHORT_HEADER_BYTES, _LONG_HEADER_BYTES = 24, 40  # of a page; the first one of a segment has the long form
 _ALIGNMENT = 8
@@ -30,7 +31,7 @@ def compute_record_end(start: int, length: int, layout: WalLayout) -> int:
     boundary = start - start % layout.page_bytes + layout.page_bytes
     if end <= boundary:
         return end
-    return end + (_SHORT_HEADER_BYTES if boundary % layout.segment_bytes else _LONG_HEADER_BYTES)
+    return end + _get_header_bytes(boundary, layout)
 
 
 def read_final_position(instance: Instance) -> int:
@@ -46,14 +47,21 @@ def read_final_position(instance: Instance) -> int:
     return compute_record_end(control.checkpoint, length, layout) if 0 < length < layout.page_bytes else 0
 
 
-def has_complete_record(instance: Instance, timeline: int, start: int, end: int) -> bool:
-    """Return whether the record at `start`, valid or not, lies before `end`. Raises OperationError."""
+def is_incomplete_record(instance: Instance, timeline: int, start: int, end: int) -> bool:
+    """Return whether the received WAL between two positions is only the beginning of a record. Raises OperationError.
+
+    A WAL sender divides records only at page boundaries, and each later page states how much of the record remains.
+    """
     layout = WalLayout(*instance.read_wal_sizes())
     if start % layout.page_bytes == 0:
-        start += _SHORT_HEADER_BYTES if start % layout.segment_bytes else _LONG_HEADER_BYTES
-    length = max(_RECORD_LENGTH.size, _read_wal_field(instance, _RECORD_LENGTH, start, layout, timeline))
-    pages_max = (start % layout.page_bytes + length) // (layout.page_bytes - _LONG_HEADER_BYTES)
-    return start + length + pages_max * _LONG_HEADER_BYTES <= end
+        start += _get_header_bytes(start, layout)
+    if end <= start or end % layout.page_bytes:
+        return end <= start
+    missing, page = _read_wal_field(instance, _RECORD_LENGTH, start, layout, timeline), start
+    for page in range(start - start % layout.page_bytes + layout.page_bytes, end, layout.page_bytes):
+        missing, start = missing - (page - start), page + _get_header_bytes(page, layout)
+    is_continued = page == start or _read_wal_field(instance, _REMAINDER, page, layout, timeline) == missing
+    return is_continued and missing > end - start
 
 
 def has_long_recovery(instance: Instance, limit_bytes: int) -> bool:
@@ -67,6 +75,10 @@ def has_long_recovery(instance: Instance, limit_bytes: int) -> bool:
     )
     page = limit - limit % layout.page_bytes
     return _read_wal_field(instance, _PAGE_ADDRESS, page, layout) == page
+
+
+def _get_header_bytes(page: int, layout: WalLayout) -> int:
+    return _SHORT_HEADER_BYTES if page % layout.segment_bytes else _LONG_HEADER_BYTES
 
 
 def _read_control_data(instance: Instance) -> dict[str, str] | None:
