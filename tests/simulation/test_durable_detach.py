@@ -364,3 +364,37 @@ def test_running_database_is_renamed_as_its_plan_says():
         ),
     )
     assert list(run_and_sample(world).replicas) == ["service:other"]
+
+
+def build_stale_cluster():
+    """Return a world in which node 1 has written alone and is lost, and only node 2 has a record, which is older."""
+    losses = (0, Crash(2, 21_000)), (20_000, Crash(1, 29_000))
+    erasure = 20_000, EraseDisk(3, 1_000, data=False, records=True)
+    return build_world(SAME_VOTES, *losses, erasure, nosync=("node3",))
+
+
+def test_absent_copy_cannot_be_removed_without_a_verified_record():
+    world = build_stale_cluster()
+    machine = world.machines[2]
+
+    def remove_node_1(config):
+        return replace(config, config_version=config.config_version + 1, nodes=config.nodes[1:])
+
+    world.time.call_at(
+        FAULT_MS + LATE,
+        lambda: world.send_operator_request(machine, world.operators.config_request(machine, remove_node_1)),
+    )
+    state = run_and_sample(world, LATE + 2_000)
+    assert "on node1 may have the newest data" in str(state.outcomes[-1].text)
+
+
+def test_edited_votes_do_not_let_one_store_verify_the_record():
+    world = build_stale_cluster()
+
+    def edit_file():
+        config = world.machines[2].disk
+        nodes = tuple(replace(node, votes=3 if node.nodeid == 2 else 1) for node in config.nodes)
+        world.machines[2].disk = replace(config, config_version=config.config_version + 1, nodes=nodes)
+
+    world.time.call_at(FAULT_MS + 19_000, edit_file)
+    assert not run_and_sample(world, 48_000).replicas[CLONE].is_verified

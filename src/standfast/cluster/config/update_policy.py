@@ -100,6 +100,7 @@ def _decide_activation(state: ClusterState, request: ConfigRequest) -> ActivateC
             and describe_handover_conflict(state, request.cluster)
         )
         or (not request.is_startup_offer and _describe_missing_replicas(state, request.cluster))
+        or (not request.is_startup_offer and _describe_dropped_replica(state, request.cluster))
         or ReasonCode.TEXT(text=explain_changed_keys(state.config, request.cluster))
     )
     if text := objection:
@@ -139,6 +140,20 @@ def _describe_missing_replicas(state: ClusterState, new: Cluster) -> Reason:
                 return ReasonCode.TEXT(
                     text=f"{name} would have no primary after a rename, because no copy is running on "
                     f"{', '.join(missing)}; start all copies first, and check them with: standfast replica status"
+                )
+    return NO_REASON
+
+
+def _describe_dropped_replica(state: ClusterState, new: Cluster) -> Reason:
+    """Object to giving up an absent copy that may be an unfenced primary, because no verified record says otherwise."""
+    before = index_replicated_clones(state.config)
+    for name, after in sorted(index_replicated_clones(new).items()):
+        if name in before and name in state.replicas and not state.replicas[name].is_verified:
+            view = CloneView(state, name)
+            if view.requires_quorum and (dropped := set(view.nodes).difference(after.nodes, view.copies)):
+                return ReasonCode.TEXT(
+                    text=f"the absent copy of {name} on {min(dropped)} may have the newest data; start that node, "
+                    "or first choose another copy with: standfast replica promote --force"
                 )
     return NO_REASON
 

@@ -17,9 +17,18 @@ from standfast.ids import NodeId, ServiceName
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
+def is_majority(state: ClusterState, nodeids: Collection[NodeId], electorates: Iterable[Electorate]) -> bool:
+    """Return True if these nodes have more than half of the votes in each electorate."""
+    names = set(map(state.name_of, nodeids))
+    return all(
+        sum(votes if name in names else -votes for name, votes in electorate) > 0
+        for electorate in electorates
+    )
+
+
 def is_quorate_minority(state: ClusterState) -> bool:
     """Return True if the members are quorate only because of an override, which ends with their daemons."""
-    return state.ballot.quorate and not _is_majority(state, state.ballot.present, [_build_electorate(state)])
+    return state.ballot.quorate and not is_majority(state, state.ballot.present, [_build_electorate(state)])
 
 
 def find_majority_obstacle(state: ClusterState, replicas: ReplicaSet) -> Reason:
@@ -30,7 +39,7 @@ def find_majority_obstacle(state: ClusterState, replicas: ReplicaSet) -> Reason:
     if not (replicas.record and replicas.record.electorates and state.ballot.quorate):
         return NO_REASON
     electorates = (*replicas.record.electorates, _build_electorate(state))
-    if _is_majority(state, state.ballot.present, electorates):
+    if is_majority(state, state.ballot.present, electorates):
         return NO_REASON
     names = {name for electorate in electorates for name, _ in electorate}
     absent = names.difference(map(state.name_of, state.ballot.present))
@@ -40,7 +49,7 @@ def find_majority_obstacle(state: ClusterState, replicas: ReplicaSet) -> Reason:
 def is_record_durable(state: ClusterState, replicas: ReplicaSet) -> bool:
     """Return True if the last write of the record is on so many disks that every later election finds it."""
     if replicas.record and replicas.record.electorates:
-        return _is_majority(
+        return is_majority(
             state, list_store_writers(state, replicas.store_index), replicas.record.electorates
         )
     return is_store_durable(state, replicas.store_index)
@@ -68,12 +77,3 @@ def update_electorates(
 
 def _build_electorate(state: ClusterState) -> Electorate:
     return tuple(sorted((node.name, node.votes) for node in state.config.nodes))
-
-
-def _is_majority(state: ClusterState, nodeids: Collection[NodeId], electorates: Iterable[Electorate]) -> bool:
-    """Return True if these nodes have more than half of the votes in each electorate."""
-    names = set(map(state.name_of, nodeids))
-    return all(
-        sum(votes if name in names else -votes for name, votes in electorate) > 0
-        for electorate in electorates
-    )

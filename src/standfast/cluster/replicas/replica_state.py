@@ -225,7 +225,11 @@ def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
     expected = silent + [node for node, report in reports.items() if report.state is ReplicaState.RECOVERING]
     expected += [node for node, copy in view.copies.items() if copy.intent and node not in reports]
     if record is None or not replicas.is_verified or not record.identity:
-        election = elect_by_comparison(view.nodes, reports, state.protocol)
+        # A node that was removed since may still be the primary.
+        recorded = (record.primary, *record.attached) if record and record.electorates else ()
+        election = elect_by_comparison(
+            {*view.nodes, *(copy.node for copy in recorded)}, reports, state.protocol
+        )
     elif replicas.is_cut_off:
         election = elect_after_cut_off(record, reports, requires_quorum=view.requires_quorum)
     elif view.requires_quorum:

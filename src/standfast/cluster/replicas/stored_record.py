@@ -12,6 +12,7 @@ from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.deposed_primaries import update_deposed_nodes
 from standfast.cluster.replicas.electorates import (
     find_majority_obstacle,
+    is_majority,
     is_quorate_minority,
     update_electorates,
 )
@@ -125,7 +126,7 @@ def _is_newest_record(state: ClusterState, replicas: ReplicaSet, witnesses: Coll
     record is already verified. A wrong True can promote a stale copy; a wrong False waits for all copies.
     """
     record, table = replicas.record, state.ballot.table
-    if record is None:
+    if record is None or not is_majority(state, witnesses, record.electorates):
         return False
     if not table.arbiter:
         return 2 * sum(votes for n, votes in table.votes if n in witnesses) > sum(dict(table.votes).values())
