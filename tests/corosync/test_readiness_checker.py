@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from tests.corosync.booted import BootedMachine, some_machines
 from tests.manual.pages import list_pages, read_page
 from tests.support import podman_host
-from tests.support.distribution import POSTGRESQL_CONFIG, POSTGRESQL_UNIT
+from tests.support.distribution import POSTGRESQL_CONFIG, POSTGRESQL_UNIT, POSTGRESQL_VERSION
 from tests.support.readiness_checks import build_request, build_service, run_checker, summarize
 from tests.support.waiting import eventually
 
@@ -67,7 +67,7 @@ unit() { name=$1; shift; printf '%s\n' '[Service]' "$@" >/etc/systemd/system/$na
 program() { printf "$1" >@; chmod +x @; }
 apache() { printf '%s\n' 'Include apache2.conf' "$@" >@; }
 nginx() { echo "events {} http { server { listen 81; $1 } }" >@; }
-database() { install -d -o $1 -m $2 @; echo 15 >@/PG_VERSION; touch @/c; }
+database() { install -d -o $1 -m $2 @; echo $postgresql_version >@/PG_VERSION; touch @/c; }
 guest() { echo "<domain type='qemu'><name>one</name><devices>$1</devices></domain>" >@; }
 """
 TLS = "'LoadModule ssl_module /usr/lib/apache2/modules/mod_ssl.so' 'SSLCertificateFile /t/a.crt'"
@@ -188,7 +188,7 @@ CASES = (
         "redis config_file=@",
         "not-ready: @ is not valid: the server rejects line 1",
     ),
-    ("echo 'prot 1' >@", "ocf:heartbeat:redis config=@", "not-ready: @ is not valid: .* line 1"),
+    ("echo 'prot 1' >@", "ocf:heartbeat:redis config=@", "not-ready: @ is not valid: .* line 1( of @)?"),
     (
         r"printf '[mysqld]\nprot=1\n' >@",
         "ocf:heartbeat:mariadb config=@ node_list=a",
@@ -323,7 +323,7 @@ def test_stock_servers_are_ready_and_their_check_changes_no_file(node):
 
 
 def test_no_example_of_the_manual_raises_an_alarm(node):
-    texts = list_manual_services()
+    texts = [re.sub(r"/etc/postgresql/\d+/main", POSTGRESQL_CONFIG, text) for text in list_manual_services()]
     results = [*map(summarize, check(node, *texts).values())]
     assert len(results) > 12
     assert any(text.startswith("vm ") for text in texts)
@@ -338,7 +338,8 @@ def test_each_fault_is_reported_with_its_cause(node):
         [re.sub(r"(?<!\$)@", f"/t/{n}", part) for part in (HELPERS + case[0], *case[1:])]
         for n, case in enumerate(CASES)
     ]
-    node.must("sh", "-efc", "\n".join(command for command, _, _ in cases))
+    script = "\n".join(command for command, _, _ in cases)
+    node.must("env", f"postgresql_version={POSTGRESQL_VERSION}", "sh", "-efc", script)
     services = (build_service(text, str(n)) for n, (_, text, _) in enumerate(cases))
     results = run_checker(build_request(*services), node.within)
     node.must("wipefs", "--all", "/dev/disk4")
