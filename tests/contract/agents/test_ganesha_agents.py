@@ -196,9 +196,17 @@ def test_server_that_does_not_listen_is_killed_rather_than_left_with_its_exports
     assert site.serve("status")[0] == 7
 
 
+def adapt_to_ganesha_6(source: Path) -> None:
+    """Let the oldest release start that version without CAP_SYS_RESOURCE, and read its list of exports."""
+    for module in source.glob("src/standfast/agents/ganesha*.py"):
+        text = module.read_text().replace("Export {number:5d} ", " {number:5d} pseudo ")
+        module.write_text(text.replace("_CORE_PARAM {{", "_CORE_PARAM {{ Allow_Set_Io_Flusher_Fail = true;"))
+
+
 def test_server_that_the_oldest_release_has_started_goes_on_with_today_s_agents(site: Site) -> None:
     data, more = site.points
     source = released_source(site.folder / "released")
+    adapt_to_ganesha_6(source)
     site.as_released(source, "nfsserver", "start")
     site.as_released(source, "nfsclient", "start", name=ONE, target=ONE)
     pid = site.pid

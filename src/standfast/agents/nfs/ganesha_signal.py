@@ -1,7 +1,7 @@
 """Reloads the exports of an nfs-ganesha without a private bus by a signal, and reads the result from its log.
 
 Earlier releases started the server this way, and it keeps running across an upgrade. The expected log messages are
-those of version 4.3 with EXPORT = INFO; any others count as a failure.
+those of versions 4.3 and 6.5 with EXPORT = INFO; any others count as a failure.
 
 Source: ganesha-config(8), "Reloading Config".
 """
@@ -48,7 +48,7 @@ def reload_exports(env: Mapping[str, str], out: TextIO, number: int | None) -> s
         text = _read_log_from(output, begins_at)
         if number is None and _COMPLETE in text:
             return ""
-        if number is not None and f"Export {number:5d} " in text.partition(_LIST)[2]:
+        if number is not None and f" {number:5d} pseudo " in text.partition(_LIST)[2]:
             return ""
         if number is not None and _REFUSED in text:
             break
