@@ -69,7 +69,7 @@ def test_running_pair_is_converted_and_fails_over_only_while_it_is_synchronous()
 def test_row_is_lost_if_a_reload_counts_as_a_detach() -> None:
     file = SOURCE / "agents/postgresql/standby.py"
     blinded = """
-def observe_standby(instance, observe=observe_standby):
+def inspect_standby(instance, observe=inspect_standby):
     view = observe(instance)
     if not view.conninfo:
         view.receiver_pid, view.sender = None, ""
