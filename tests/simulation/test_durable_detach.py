@@ -4,10 +4,12 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.cluster.apply import enqueue_operator_request
+from standfast.cluster.config.update_policy import _decide_activation
 from standfast.cluster.entry import Request
 from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.forecast.failure_forecast import forecast_node_failure
 from standfast.cluster.replicas.replica_set import ReplicaRequest
+from standfast.cluster.state import ConfigRequest
 from standfast.cluster.store.durable_store import REPLICATION, select_kind
 from standfast.conf.instances import make_copy_name
 from standfast.conf.policy_model import Replication, ReplicationPolicy
@@ -337,7 +339,7 @@ def test_rename_does_not_discard_the_record_while_the_primary_is_awaited(edit):
         lambda: world.send_operator_request(machine, world.operators.config_request(machine, edit)),
     )
     state = run_and_sample(world)
-    assert "no copy is running on node1" in str(state.outcomes[-1].text)
+    assert "on node1 may have the newest data" in str(state.outcomes[-1].text)
     assert state.replicas[CLONE].record.primary.node == "node1"
 
 
@@ -373,13 +375,22 @@ def build_stale_cluster():
     return build_world(SAME_VOTES, *losses, erasure, nosync=("node3",))
 
 
+def remove_node_1(config):
+    return replace(config, config_version=config.config_version + 1, nodes=config.nodes[1:])
+
+
+def test_rename_is_refused_although_the_absent_primary_has_been_removed():
+    state = run_and_sample(build_world((0, KillDaemon(1, LATE)), nosync=("node2", "node3")))
+    state = replace(state, config=remove_node_1(state.config))
+    request = ConfigRequest(
+        id="rename", asked_by=2, document=state.document, cluster=rename_database(state.config)
+    )
+    assert "on node1 may have the newest data" in str(_decide_activation(state, request).because)
+
+
 def test_absent_copy_cannot_be_removed_without_a_verified_record():
     world = build_stale_cluster()
     machine = world.machines[2]
-
-    def remove_node_1(config):
-        return replace(config, config_version=config.config_version + 1, nodes=config.nodes[1:])
-
     world.time.call_at(
         FAULT_MS + LATE,
         lambda: world.send_operator_request(machine, world.operators.config_request(machine, remove_node_1)),

@@ -124,7 +124,6 @@ def _describe_missing_replicas(state: ClusterState, new: Cluster) -> Reason:
     """Object to a rename that would leave a replicated clone without a primary.
 
     The new name has no replication record, so its first promotion needs a report from every copy.
-    Nothing would remember either that an absent primary may have the only copy of some writes.
     """
     before, after = index_replicated_clones(state.config), index_replicated_clones(new)
     if before.keys() <= after.keys():
@@ -132,11 +131,10 @@ def _describe_missing_replicas(state: ClusterState, new: Cluster) -> Reason:
     for name, target in sorted(find_renames(state.config, new).items()):
         if name in before and target in after:
             view = CloneView(state, name)
-            record = state.replicas[name].record if name in state.replicas else None
-            awaited = set(after[target].nodes) & set(view.nodes) if view.is_promoted else set()
-            if record and record.primary.node not in view.copies and record.primary.node in view.nodes:
-                awaited.add(record.primary.node)
-            if missing := [node for node in view.nodes if node in awaited and node not in view.running]:
+            missing = [
+                node for node in after[target].nodes if node in view.nodes and node not in view.running
+            ]
+            if view.is_promoted and missing:
                 return ReasonCode.TEXT(
                     text=f"{name} would have no primary after a rename, because no copy is running on "
                     f"{', '.join(missing)}; start all copies first, and check them with: standfast replica status"
@@ -145,16 +143,24 @@ def _describe_missing_replicas(state: ClusterState, new: Cluster) -> Reason:
 
 
 def _describe_dropped_replica(state: ClusterState, new: Cluster) -> Reason:
-    """Object to giving up an absent copy that may be an unfenced primary, because no verified record says otherwise."""
-    before = index_replicated_clones(state.config)
-    for name, after in sorted(index_replicated_clones(new).items()):
-        if name in before and name in state.replicas and not state.replicas[name].is_verified:
-            view = CloneView(state, name)
-            if view.requires_quorum and (dropped := set(view.nodes).difference(after.nodes, view.copies)):
-                return ReasonCode.TEXT(
-                    text=f"the absent copy of {name} on {min(dropped)} may have the newest data; start that node, "
-                    "or first choose another copy with: standfast replica promote --force"
-                )
+    """Object to an update after which no election would wait for an absent copy that may be an unfenced primary.
+
+    A rename discards the record that names the primary. Without a verified record, any copy may be that.
+    """
+    before, after = index_replicated_clones(state.config), index_replicated_clones(new)
+    renames = {} if before.keys() <= after.keys() else find_renames(state.config, new)
+    for name in sorted(before.keys() & state.replicas.keys()):
+        if not before[name].requires_quorum or (target := renames.get(name, name)) not in after:
+            continue
+        view, replicas = CloneView(state, name), state.replicas[name]
+        dropped = {replicas.record.primary.node} if replicas.record and target != name else set()
+        if not replicas.is_verified:
+            dropped.update(set(view.nodes).difference(after[target].nodes))
+        if absent := dropped.difference(view.copies):
+            return ReasonCode.TEXT(
+                text=f"the absent copy of {name} on {min(absent)} may have the newest data; start that node, "
+                "or first choose another copy with: standfast replica promote --force"
+            )
     return NO_REASON
 
 
