@@ -71,7 +71,7 @@ def test_row_is_lost_if_a_reload_counts_as_a_detach() -> None:
     blinded = """
 def inspect_standby(instance, observe=inspect_standby):
     view = observe(instance)
-    if not view.conninfo:
+    if view.sender != instance.state.source or not view.conninfo:
         view.receiver_pid, view.sender = None, ""
     return view
 """
