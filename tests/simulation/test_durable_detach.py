@@ -1,5 +1,7 @@
 """A database with requires="quorum" fails over without a fence device, and only if its primary can commit no more."""
 
+from functools import cache
+
 import pytest
 from msgspec.structs import replace
 
@@ -8,6 +10,7 @@ from standfast.cluster.config.update_policy import _decide_activation
 from standfast.cluster.entry import Request
 from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.forecast.failure_forecast import forecast_node_failure
+from standfast.cluster.replicas.availability import list_irreplaceable_nodes
 from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.state import ConfigRequest
 from standfast.cluster.store.durable_store import REPLICATION, select_kind
@@ -34,6 +37,7 @@ from standfast.devtools.simulation.scenario import Scenario, Scheduled
 from standfast.devtools.simulation.world import World
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.operations import Operation
+from standfast.wire.replica_agent import ReplicaReport, ReplicaState
 
 FAULT_MS = 20_000
 LATE = 40_000
@@ -330,13 +334,14 @@ def rename_and_remove_node_1(config):
     return replace(rename_database(config), nodes=config.nodes[1:])
 
 
-@pytest.mark.parametrize("edit", [rename_database, rename_and_remove_node_1])
-def test_rename_does_not_discard_the_record_while_the_primary_is_awaited(edit):
+def test_rename_does_not_discard_the_record_together_with_the_awaited_primary():
     world = build_world((0, KillDaemon(1, LATE)), nosync=("node2", "node3"))
     machine = world.machines[2]
     world.time.call_at(
         FAULT_MS + 25_000,
-        lambda: world.send_operator_request(machine, world.operators.config_request(machine, edit)),
+        lambda: world.send_operator_request(
+            machine, world.operators.config_request(machine, rename_and_remove_node_1)
+        ),
     )
     state = run_and_sample(world)
     assert "on node1 may have the newest data" in str(state.outcomes[-1].text)
@@ -409,3 +414,26 @@ def test_edited_votes_do_not_let_one_store_verify_the_record():
 
     world.time.call_at(FAULT_MS + 19_000, edit_file)
     assert not run_and_sample(world, 48_000).replicas[CLONE].is_verified
+
+
+@pytest.mark.parametrize(
+    ("is_wiped", "kept", "needed"),
+    [
+        (False, ("node1", "node3"), []),
+        (False, ("node2", "node3"), []),
+        (False, ("node3",), ["node1", "node2"]),
+        (True, ("node1", "node3"), ["node2"]),
+    ],
+)
+def test_rename_must_keep_the_primary_or_enough_standbys(is_wiped, kept, needed):
+    state = sample_healthy_pair()
+    replicas = state.replicas[CLONE]
+    fact = replicas.reports["node1"]
+    fact = replace(fact, report=ReplicaReport(state=ReplicaState.EMPTY)) if is_wiped else fact
+    state = replace(state, replicas={CLONE: replace(replicas, reports=replicas.reports | {"node1": fact})})
+    assert list_irreplaceable_nodes(state, CLONE, kept, is_renamed=True) == needed
+
+
+@cache
+def sample_healthy_pair():
+    return run_and_sample(build_world(nosync=("node3",)), 0)

@@ -16,6 +16,7 @@ from standfast.cluster.proposal import (
     Proposal,
     RejectConfig,
 )
+from standfast.cluster.replicas.availability import list_irreplaceable_nodes
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
 from standfast.cluster.replication.feature_level import describe_unmet_requirement, find_stored_feature_level
 from standfast.cluster.state import ClusterState, ConfigRequest, HaltRequest
@@ -143,22 +144,16 @@ def _describe_missing_replicas(state: ClusterState, new: Cluster) -> Reason:
 
 
 def _describe_dropped_replica(state: ClusterState, new: Cluster) -> Reason:
-    """Object to an update after which no election would wait for an absent copy that may be an unfenced primary.
-
-    A rename discards the record that names the primary. Without a verified record, any copy may be that.
-    """
+    """Object to an update after which no election would wait for a copy that may have the newest data."""
     before, after = index_replicated_clones(state.config), index_replicated_clones(new)
     renames = {} if before.keys() <= after.keys() else find_renames(state.config, new)
     for name in sorted(before.keys() & state.replicas.keys()):
-        if not before[name].requires_quorum or (target := renames.get(name, name)) not in after:
-            continue
-        view, replicas = CloneView(state, name), state.replicas[name]
-        dropped = {replicas.record.primary.node} if replicas.record and target != name else set()
-        if not replicas.is_verified:
-            dropped.update(set(view.nodes).difference(after[target].nodes))
-        if absent := dropped.difference(view.copies):
+        target = renames.get(name, name)
+        if target in after and (
+            nodes := list_irreplaceable_nodes(state, name, after[target].nodes, is_renamed=target != name)
+        ):
             return ReasonCode.TEXT(
-                text=f"the absent copy of {name} on {min(absent)} may have the newest data; start that node, "
+                text=f"the copy of {name} on {min(nodes)} may have the newest data; keep that node and start it, "
                 "or first choose another copy with: standfast replica promote --force"
             )
     return NO_REASON

@@ -1,9 +1,9 @@
 """What the copies of replicated clones can be used for: serving reads, and doing without a node."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
-from standfast.cluster.replicas.promotion_rule import has_final_position, join_nodes
+from standfast.cluster.replicas.promotion_rule import has_enough_standbys, has_final_position, join_nodes
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaSet
 from standfast.cluster.services.stop_obstacles import iter_record_obstacles
 from standfast.cluster.state import ClusterState
@@ -78,6 +78,30 @@ def list_replica_objections(state: ClusterState, nodeid: NodeId) -> Iterator[Obj
             yield Objection(view.name, f"no other copy is running{', except in nosync' if unneeded else ''}")
         elif view.settings.policy is ReplicationPolicy.STRICT:
             yield Objection(view.name, 'with replication="strict", writes would block without its copy')
+
+
+def list_irreplaceable_nodes(
+    state: ClusterState, name: ServiceName, kept: Collection[str], *, is_renamed: bool
+) -> list[str]:
+    """Return the nodes outside `kept` without which a comparison of the copies could miss acknowledged writes.
+
+    Copies are compared if no record is verified, and after a rename, which discards the record.
+    """
+    view, replicas = CloneView(state, name), state.replicas[name]
+    record, reports = replicas.record, {node: fact.report for node, fact in replicas.reports.items()}
+    needed: list[str] = []
+    if view.requires_quorum and not replicas.is_verified:
+        needed += (node for node in view.nodes if node not in reports or reports[node].state is not ReplicaState.EMPTY)
+    if is_renamed and record and view.settings.policy is not ReplicationPolicy.ASYNC:
+        recorded = (record.primary, *record.standbys)
+        intact = [
+            copy
+            for copy in recorded
+            if copy.node in kept and (copy.node not in reports or reports[copy.node].data_id == copy.data_id)
+        ]
+        if record.primary not in intact and not has_enough_standbys(record, intact):
+            needed += (copy.node for copy in recorded)
+    return [node for node in needed if node not in kept]
 
 
 def _iter_serving_clones(state: ClusterState) -> Iterator[tuple[CloneView, ReplicaSet]]:
