@@ -437,3 +437,20 @@ def test_rename_must_keep_the_primary_or_enough_standbys(is_wiped, kept, needed)
 @cache
 def sample_healthy_pair():
     return run_and_sample(build_world(nosync=("node3",)), 0)
+
+
+def test_record_of_a_comparison_gets_its_identity_only_once_a_majority_has_it():
+    """It outranks every other record, so from a single disk it would later replace the majority's primary."""
+    world, seen = build_world(), []
+
+    def sample():
+        daemon = world.machines[2].daemon
+        state = daemon and daemon.participant.session.state
+        if state and CLONE in state.replicas and (record := state.replicas[CLONE].record):
+            seen.append((record.revision, record.identity))
+        if not (seen and seen[-1][1]):
+            world.time.call_in(1, sample)
+
+    world.time.call_at(0, sample)
+    assert run_world(world).violations == ()
+    assert sorted(set(seen)) == [(1, ""), (2, "simulated")]

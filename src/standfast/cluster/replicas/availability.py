@@ -91,7 +91,11 @@ def list_irreplaceable_nodes(
     record, reports = replicas.record, {node: fact.report for node, fact in replicas.reports.items()}
     needed: list[str] = []
     if view.requires_quorum and not replicas.is_verified:
-        needed += (node for node in view.nodes if node not in reports or reports[node].state is not ReplicaState.EMPTY)
+        needed += (
+            node
+            for node in view.nodes
+            if node not in reports or reports[node].state is not ReplicaState.EMPTY
+        )
     if is_renamed and record and view.settings.policy is not ReplicationPolicy.ASYNC:
         recorded = (record.primary, *record.standbys)
         intact = [

@@ -138,7 +138,14 @@ def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
         is_forced = record is not None and record.is_forced and record.primary.node == owner
         record = record_changes.record_promotion(record, owner, reports, view.settings)
         record = record_changes.add_to_history(record, reports[owner], state.wall_s, is_forced=is_forced)
+        if view.requires_quorum and not replicas.is_verified:
+            # From a single disk, this can outrank later records. Without an identity, it only causes a comparison.
+            record = replace(record, identity="")
         return store_record(state, view.name, record, overrides=not replicas.is_verified)
+    if view.requires_quorum and view.is_promoting and record and not record.identity:
+        fact = replicas.reports.get(record.primary.node)
+        if fact and fact.report.data_id == record.primary.data_id and is_record_durable(state, replicas):
+            return store_record(state, view.name, replace(record, identity=fact.report.identity))
     is_serving = view.is_promoted and owner in view.running and not may_be_deposed(state, view)
     if (
         owner is not None
