@@ -284,15 +284,17 @@ def test_former_primary_does_not_archive_a_timeline_whose_number_was_reused(temp
         assert archive.recover_rows() == "1 2 3 4"
 
 
-def test_promoted_copy_archives_no_leftover_segment_of_an_earlier_timeline(template: Path) -> None:
-    """Two copies can have different leftovers of one name, and the second would block its server's archiver."""
+def test_promoted_copy_archives_no_leftover_segment(template: Path) -> None:
+    """A name that the archive already has would block the server's archiver."""
     archive = PlainArchive()
     with open_copies(template, prepare=archive.prepare) as (a, b):
         b.follow(a)
         await_archived(a, archive, segments := write_segments(a, 1))
-        b.await_rows("1")
+        a.query("insert into t values (0)")
+        b.await_rows("0 1")
         leftover = f"{int(min(segments)[:8], 16) - 1:08X}{min(segments)[8:]}"
         run_as_postgres("cp", a.data / "pg_wal" / min(segments), b.data / "pg_wal" / leftover)
+        (b.data / f"pg_wal/archive_status/{min(segments)}.done").unlink(missing_ok=True)  # as after a seed
         a.crash()
         b.promote()
         names = ("wal_keep_size", "max_slot_wal_keep_size")

@@ -29,9 +29,9 @@ from standfast.agents.postgresql.instance import (
 )
 from standfast.agents.postgresql.observation import observe_source, read_newest_history
 from standfast.agents.postgresql.shell_commands import refresh_archive_settings
-from standfast.agents.postgresql.timelines import History, find_reused_timelines, is_segment_of
+from standfast.agents.postgresql.timelines import History, find_reused_timelines, is_segment_of, name_segment
 from standfast.decoding import UnreadableError, from_json
-from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport, ReplicaState
+from standfast.wire.replica_agent import Branch, ConditionKind, ReplicaCondition, ReplicaReport, ReplicaState
 
 POLL_S = 5.0  # interval for asking the primary what it has archived
 RETRY_S = 10.0  # pause after the archiver process has failed
@@ -78,11 +78,14 @@ def maintain_archive(instance: Instance, report: ReplicaReport, out: TextIO) -> 
     return structs.replace(report, conditions=(*report.conditions, *conditions))
 
 
-def prepare_promotion(instance: Instance, timeline: int, out: TextIO) -> None:
-    """Record what a standby on this timeline must archive once it is promoted. No failure prevents the promotion."""
+def prepare_promotion(instance: Instance, timeline: int, position: int, out: TextIO) -> None:
+    """Record what a standby at this position must archive once it is promoted. No failure prevents the promotion."""
     try:
-        wal_spool.forget_other_timelines(instance, timeline)
         settings = refresh_archive_settings(instance)
+        # With archive_mode=always there is no takeover, and the server itself archives all WAL of its timeline.
+        first = position if settings.mode == "on" else 0
+        current = name_segment((Branch(str(timeline), 0),), first, instance.read_segment_bytes())
+        wal_spool.forget_old_segments(instance, current)
         if settings.mode == "on":
             earlier = read_takeover(instance)
             progress = earlier.progress if earlier else instance.state.archive_progress

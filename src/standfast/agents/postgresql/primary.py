@@ -134,7 +134,7 @@ def _prepare_timeline(instance: Instance, replayed: StandbyView, out: TextIO) ->
         start_standby(instance, out)
         retry_generic_errors(read_final_timeline, time_left_s(instance.env), POLL_S)
     repair_summarizer(instance, timeline)
-    archive.prepare_promotion(instance, timeline, out)
+    archive.prepare_promotion(instance, timeline, replayed.replayed, out)
     # The server begins the new history file with a copy of this one, including its comments.
     parent = locate_history_file(instance, timeline)
     update_file(parent, f"{read_text(parent)}{ORIGIN_COMMENT}{os.urandom(8).hex()}\n")

@@ -123,16 +123,16 @@ def forget_pending(staged: Instance) -> None:
         status.replace(status.with_suffix(".done"))
 
 
-def forget_other_timelines(instance: Instance, timeline: int) -> None:
-    """Keep a server that is about to be promoted from archiving the segments of other timelines that have no status.
+def forget_old_segments(instance: Instance, current: str) -> None:
+    """Keep a standby from archiving, after its promotion, segments without a status before `current` or off its timeline.
 
-    A rewind leaves incomplete ones, and a standby preallocates some that it never fills. A primary archives every old
-    segment without a status, and stops for good at one whose name is taken. `select_unconfirmed` finds the valid ones.
+    A seed and a rewind leave some, and a standby preallocates some that it never fills. A primary archives every old
+    segment without a status, and stops for good at one whose name is taken. `select_unconfirmed` finds the missing ones.
     """
     wal = instance.data / "pg_wal"
     known = {*list_status(wal, "ready"), *list_status(wal, "done")}
     for name in filter(SEGMENT.fullmatch, {path.name for path in wal.iterdir()} - known):
-        if int(name[:8], 16) != timeline:
+        if name[:8] != current[:8] or name < current:
             (wal / _STATUS / f"{name}.done").touch(0o600)
 
 
