@@ -9,7 +9,7 @@ from tests.fuzz.reading import from_file, plain
 
 from standfast.alerting import delivery_failures
 from standfast.errors import ConfError
-from standfast.monitoring import alert_dispatcher, alert_settings, page_server, snmp_program
+from standfast.monitoring import alert_commands, alert_dispatcher, alert_settings, page_server, snmp_program
 from standfast.monitoring.snmp_objects import ROOT
 from standfast.node.files import name_resolver
 from standfast.resources.endpoint import parse_endpoint
@@ -81,6 +81,17 @@ MONITORING_READERS = (
         sound=st.just(b'{"hook 1":"timed out"}'),
         read=from_file(_read_failures),
         covers=("alerting/delivery_failures.py:read_delivery_failures",),
+    ),
+    Reader(
+        name="a delivered alert in the journal",
+        writer="`standfast alerts`",
+        bytes_max=alert_commands.LOG_VALUE_BYTES_MAX,
+        sound=st.just(
+            b'12:00 vapp1 standfast[1]: 12:00 INFO alerts.delivered receiver=mail text="web is down"'
+        ),
+        read=plain(lambda data: alert_commands.parse_deliveries(data.decode(errors="replace"))),
+        covers=("monitoring/alert_commands.py:_unquote_value",),
+        is_cut_before=True,
     ),
     Reader(
         name="a request for a node's metrics",

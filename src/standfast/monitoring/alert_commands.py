@@ -1,6 +1,5 @@
 """standfast alert: edits alerts.toml, installs it on all nodes, and starts the service that sends alerts."""
 
-import json
 import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -11,6 +10,7 @@ import tomlkit
 from standfast.cli.admin.arguments import REQUIRED_SETTINGS, SETTINGS, parse_settings, print_listing
 from standfast.cli.cluster.operation import OPERATION_OPTIONS, CommandRun, run_command
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
+from standfast.decoding import UnreadableError, from_json
 from standfast.linux.programs import query_program
 from standfast.monitoring.alert_settings import AlertSettings, parse_alert_settings, read_settings_text
 from standfast.operations.cluster import preflight
@@ -22,6 +22,7 @@ PROGRAM = "standfast alert"
 _KIND = Argument("<mail|webhook>", key="kind")
 JOURNAL_LINES_MAX = 5000
 JOURNAL_S_MAX = 30.0
+LOG_VALUE_BYTES_MAX = 48 * 1024  # journald splits a longer line
 _LOG_VALUE = r'"(?:[^"\\]|\\.)*"|[^"\s]+'
 _DELIVERY = re.compile(
     rf"(?m)^(?P<time>\S+) \S+ \S+ \S+ INFO alerts.delivered receiver=(?P<receiver>{_LOG_VALUE}) text=(?P<text>{_LOG_VALUE})$"
@@ -114,12 +115,25 @@ def _list_deliveries(args: Invocation) -> int:
     if (journal := query_program(words, timeout_s=JOURNAL_S_MAX, env=args.environ)) is None:
         args.print_error("cannot read the journal; check it with: journalctl -u standfast-alerts")
         return 1
-    sent = [
-        {key: json.loads(text) if text[0] == '"' else text for key, text in match.groupdict().items()}
-        for match in _DELIVERY.finditer(journal)
-    ]
+    sent = parse_deliveries(journal)
     empty = "This node's journal records no delivered alert; another node may have sent them."
     return print_listing(args, sent, (list(one.values()) for one in sent), if_empty=empty)
+
+
+def parse_deliveries(journal: str) -> list[dict[str, str]]:
+    """Return the time, receiver and text of each delivery in the output of journalctl."""
+    return [
+        {key: _unquote_value(text) for key, text in match.groupdict().items()}
+        for match in _DELIVERY.finditer(journal)
+    ]
+
+
+def _unquote_value(text: str) -> str:
+    """Return the value of a log field. One that is not a JSON string stays as it is."""
+    try:
+        return from_json(text, str, bytes_max=LOG_VALUE_BYTES_MAX)
+    except UnreadableError:
+        return text
 
 
 def _get_path(args: Invocation) -> Path:
