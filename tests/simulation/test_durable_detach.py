@@ -11,7 +11,9 @@ from standfast.cluster.entry import Request
 from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.forecast.failure_forecast import forecast_node_failure
 from standfast.cluster.replicas.availability import list_irreplaceable_nodes
-from standfast.cluster.replicas.replica_set import ReplicaRequest
+from standfast.cluster.replicas.clone_view import CloneView
+from standfast.cluster.replicas.replica_set import ReplicaRequest, ReplicaSet
+from standfast.cluster.replicas.replica_state import _list_compared_nodes
 from standfast.cluster.state import ConfigRequest
 from standfast.cluster.store.durable_store import REPLICATION, select_kind
 from standfast.conf.instances import make_copy_name
@@ -439,18 +441,20 @@ def sample_healthy_pair():
     return run_and_sample(build_world(nosync=("node3",)), 0)
 
 
-def test_record_of_a_comparison_gets_its_identity_only_once_a_majority_has_it():
-    """It outranks every other record, so from a single disk it would later replace the majority's primary."""
-    world, seen = build_world(), []
+def test_comparison_takes_no_version_from_the_clock():
+    """From a single disk, such a version would later outrank the records of a majority."""
+    assert sample_healthy_pair().replicas[CLONE].record.epoch_offset == 0
 
-    def sample():
-        daemon = world.machines[2].daemon
-        state = daemon and daemon.participant.session.state
-        if state and CLONE in state.replicas and (record := state.replicas[CLONE].record):
-            seen.append((record.revision, record.identity))
-        if not (seen and seen[-1][1]):
-            world.time.call_in(1, sample)
 
-    world.time.call_at(0, sample)
-    assert run_world(world).violations == ()
-    assert sorted(set(seen)) == [(1, ""), (2, "simulated")]
+def test_comparison_waits_for_an_absent_node_without_a_copy():
+    state = sample_healthy_pair()
+    nodes = (*state.config.nodes, replace(state.config.nodes[0], name="node4", nodeid=4))
+    view, unverified = CloneView(state, CLONE), ReplicaSet()
+    state = replace(state, config=replace(state.config, nodes=nodes))
+    assert "node4" in _list_compared_nodes(state, unverified, view)
+
+
+def test_rename_does_not_rely_on_a_primary_that_has_not_reported():
+    state = sample_healthy_pair()
+    state = replace(state, replicas={CLONE: replace(state.replicas[CLONE], reports={})})
+    assert list_irreplaceable_nodes(state, CLONE, ("node1", "node3"), is_renamed=True) == ["node2"]

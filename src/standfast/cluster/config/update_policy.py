@@ -153,8 +153,8 @@ def _describe_dropped_replica(state: ClusterState, new: Cluster) -> Reason:
             nodes := list_irreplaceable_nodes(state, name, after[target].nodes, is_renamed=target != name)
         ):
             return ReasonCode.TEXT(
-                text=f"the copy of {name} on {min(nodes)} may have the newest data; keep that node and start it, "
-                "or first choose another copy with: standfast replica promote --force"
+                text=f"the copy of {name} on {min(nodes)} may have the newest data; keep that node until "
+                "another copy is in sync, or first choose another copy with: standfast replica promote --force"
             )
     return NO_REASON
 

@@ -101,7 +101,12 @@ def list_irreplaceable_nodes(
         intact = [
             copy
             for copy in recorded
-            if copy.node in kept and (copy.node not in reports or reports[copy.node].data_id == copy.data_id)
+            if copy.node in kept
+            and (
+                reports[copy.node].data_id == copy.data_id
+                if copy.node in reports
+                else not view.requires_quorum
+            )
         ]
         if record.primary not in intact and not has_enough_standbys(record, intact):
             needed += (copy.node for copy in recorded)

@@ -31,6 +31,7 @@ from standfast.cluster.replicas.promotion_rule import (
 )
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported, ReplicaSet
 from standfast.cluster.replicas.stored_record import (
+    list_absent_nodes,
     load_record,
     make_report_key,
     may_write_record,
@@ -138,14 +139,7 @@ def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
         is_forced = record is not None and record.is_forced and record.primary.node == owner
         record = record_changes.record_promotion(record, owner, reports, view.settings)
         record = record_changes.add_to_history(record, reports[owner], state.wall_s, is_forced=is_forced)
-        if view.requires_quorum and not replicas.is_verified:
-            # From a single disk, this can outrank later records. Without an identity, it only causes a comparison.
-            record = replace(record, identity="")
         return store_record(state, view.name, record, overrides=not replicas.is_verified)
-    if view.requires_quorum and view.is_promoting and record and not record.identity:
-        fact = replicas.reports.get(record.primary.node)
-        if fact and fact.report.data_id == record.primary.data_id and is_record_durable(state, replicas):
-            return store_record(state, view.name, replace(record, identity=fact.report.identity))
     is_serving = view.is_promoted and owner in view.running and not may_be_deposed(state, view)
     if (
         owner is not None
@@ -232,11 +226,7 @@ def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
     expected = silent + [node for node, report in reports.items() if report.state is ReplicaState.RECOVERING]
     expected += [node for node, copy in view.copies.items() if copy.intent and node not in reports]
     if record is None or not replicas.is_verified or not record.identity:
-        # A node that was removed since may still be the primary.
-        recorded = (record.primary, *record.attached) if record and record.electorates else ()
-        election = elect_by_comparison(
-            {*view.nodes, *(copy.node for copy in recorded)}, reports, state.protocol
-        )
+        election = elect_by_comparison(_list_compared_nodes(state, replicas, view), reports, state.protocol)
     elif replicas.is_cut_off:
         election = elect_after_cut_off(record, reports, requires_quorum=view.requires_quorum)
     elif view.requires_quorum:
@@ -249,6 +239,20 @@ def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
     if record and state.protocol >= MANUAL_PROMOTIONS_SINCE:
         return respect_manual_promotions(election, record, reports)
     return election
+
+
+def _list_compared_nodes(state: ClusterState, replicas: ReplicaSet, view: CloneView) -> set[str]:
+    """Return the nodes that an election without a usable record waits for.
+
+    Without fencing, that includes a removed node, which may still be the primary. It also includes every absent node:
+    only the clock could outrank its record, and such a version would outrank the majority's later ones too.
+    """
+    record, nodes = replicas.record, set(view.nodes)
+    if record and record.electorates:
+        nodes.update(copy.node for copy in (record.primary, *record.attached))
+    if view.requires_quorum and not replicas.is_verified:
+        nodes.update(list_absent_nodes(state))
+    return nodes
 
 
 def _score_for_switchover(replicas: ReplicaSet, view: CloneView) -> dict[str, int]:

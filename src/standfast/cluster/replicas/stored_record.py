@@ -65,7 +65,7 @@ def store_record(
 ) -> ClusterState:
     """Write the next revision. With `overrides`, it also outranks the unknown records of absent nodes."""
     last = get_record(state.store, REPLICATION, name).version
-    overrides = overrides and _may_be_outranked(state, state.replicas[name])
+    overrides = overrides and _may_be_outranked(state, name)
     offset = max(record.epoch_offset, last.epoch - state.epoch, state.wall_s * 1000 if overrides else 0)
     record = update_electorates(state, name, update_deposed_nodes(state, name, record))
     record = replace(record, revision=record.revision + 1, epoch_offset=offset)
@@ -107,15 +107,23 @@ def load_record(state: ClusterState, name: ServiceName, joiners: Collection[Join
     return _mark_unverified_disks(put_replica_set(state, name, replicas), name)
 
 
-def _may_be_outranked(state: ClusterState, replicas: ReplicaSet) -> bool:
+def list_absent_nodes(state: ClusterState) -> list[str]:
+    """Return the configured nodes that are not members, and whose stores may therefore not be merged."""
+    return [node.name for node in state.config.nodes if state.member(node.nodeid) is None]
+
+
+def _may_be_outranked(state: ClusterState, name: ServiceName) -> bool:
     """Return False if a majority holds the newest record, so that the present epoch outranks all absent nodes.
 
     A higher version would then do harm: if it reached only one disk, it would later outrank the majority's records.
     """
-    is_minority = (
-        state.ballot.table.arbiter or is_quorate_minority(state) or find_majority_obstacle(state, replicas)
-    )
-    return bool(is_minority) or not replicas.is_verified or state.protocol < MAJORITY_VERSIONS_SINCE
+    replicas = state.replicas[name]
+    if state.protocol < MAJORITY_VERSIONS_SINCE or state.ballot.table.arbiter:
+        return True
+    if is_quorate_minority(state) or find_majority_obstacle(state, replicas):
+        return True
+    is_complete = CloneView(state, name).requires_quorum and not list_absent_nodes(state)
+    return not (replicas.is_verified or is_complete)
 
 
 def _is_newest_record(state: ClusterState, replicas: ReplicaSet, witnesses: Collection[NodeId]) -> bool:
