@@ -6,12 +6,13 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.cluster.apply import enqueue_operator_request
-from standfast.cluster.config.update_policy import _decide_activation
+from standfast.cluster.config.update_policy import _decide_activation, _describe_missing_replicas
 from standfast.cluster.entry import Request
 from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.forecast.failure_forecast import forecast_node_failure
 from standfast.cluster.replicas.availability import list_irreplaceable_nodes
 from standfast.cluster.replicas.clone_view import CloneView
+from standfast.cluster.replicas.deposed_primaries import may_be_deposed
 from standfast.cluster.replicas.replica_set import ReplicaRequest, ReplicaSet
 from standfast.cluster.replicas.replica_state import _list_compared_nodes
 from standfast.cluster.state import ConfigRequest
@@ -458,3 +459,18 @@ def test_rename_does_not_rely_on_a_primary_that_has_not_reported():
     state = sample_healthy_pair()
     state = replace(state, replicas={CLONE: replace(state.replicas[CLONE], reports={})})
     assert list_irreplaceable_nodes(state, CLONE, ("node1", "node3"), is_renamed=True) == ["node2"]
+
+
+def test_running_primary_is_not_adopted_once_its_record_is_unverified():
+    state = sample_healthy_pair()
+    assert not may_be_deposed(state, CloneView(state, CLONE))
+    state = replace(state, replicas={CLONE: replace(state.replicas[CLONE], is_verified=False)})
+    assert may_be_deposed(state, CloneView(state, CLONE))
+
+
+def test_rename_is_refused_while_a_node_without_a_copy_is_offline():
+    state = sample_healthy_pair()
+    nodes = (*state.config.nodes, replace(state.config.nodes[0], name="node4", nodeid=4))
+    state = replace(state, config=replace(state.config, nodes=nodes))
+    renamed = replace(rename_database(state.config), nodes=nodes[:3])
+    assert "node4 is offline" in str(_describe_missing_replicas(state, renamed))

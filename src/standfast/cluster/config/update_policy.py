@@ -18,6 +18,7 @@ from standfast.cluster.proposal import (
 )
 from standfast.cluster.replicas.availability import list_irreplaceable_nodes
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
+from standfast.cluster.replicas.stored_record import list_absent_nodes
 from standfast.cluster.replication.feature_level import describe_unmet_requirement, find_stored_feature_level
 from standfast.cluster.state import ClusterState, ConfigRequest, HaltRequest
 from standfast.cluster.vote_requests import describe_quorum_loss
@@ -139,6 +140,11 @@ def _describe_missing_replicas(state: ClusterState, new: Cluster) -> Reason:
                 return ReasonCode.TEXT(
                     text=f"{name} would have no primary after a rename, because no copy is running on "
                     f"{', '.join(missing)}; start all copies first, and check them with: standfast replica status"
+                )
+            if view.is_promoted and after[target].requires_quorum and (absent := list_absent_nodes(state)):
+                return ReasonCode.TEXT(
+                    text=f"{name} would have no primary after a rename, because {absent[0]} is offline; "
+                    "first run there: standfast node start"
                 )
     return NO_REASON
 

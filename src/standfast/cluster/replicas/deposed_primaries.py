@@ -34,8 +34,7 @@ def is_deposed(state: ClusterState, name: ServiceName, node: str | None) -> bool
 def may_be_deposed(state: ClusterState, view: CloneView) -> bool:
     """Return True if the role's owner is deposed, or if a record that says so may be absent or lost."""
     replicas = state.replicas[view.name]
-    is_uncertain = not replicas.is_verified and replicas.version is None
-    return is_deposed(state, view.name, view.owner) or (is_uncertain and view.requires_quorum)
+    return is_deposed(state, view.name, view.owner) or (view.requires_quorum and not replicas.is_verified)
 
 
 def reject_deposed_roles(state: ClusterState, inventory: Inventory, sender: NodeId) -> Inventory:
@@ -57,7 +56,8 @@ def reject_deposed_roles(state: ClusterState, inventory: Inventory, sender: Node
 def list_unfenced_primaries(state: ClusterState, view: CloneView) -> list[str]:
     """Return the lost nodes that may still acknowledge writes although the primary role was released."""
     replicas = state.replicas[view.name]
-    suspects = (replicas.record.primary.node,) if replicas.record and replicas.is_verified else view.nodes
+    recorded = (replicas.record.primary.node,) if replicas.record else ()
+    suspects = recorded if replicas.is_verified else (*recorded, *view.nodes)
     lost = (state.name_of(victim.nodeid) for victim in state.fence.victims)
     return [node for node in lost if view.requires_quorum and node in suspects]
 
