@@ -25,7 +25,7 @@ from standfast.agents.postgresql import (
     standby,
     timelines,
 )
-from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, LocalState
+from standfast.agents.postgresql.instance import JSON_BYTES_MAX, TAKEOVER_FILE, Instance, LocalState
 from standfast.agents.postgresql.observer_socket import MESSAGE_BYTES_MAX, QueryResult
 from standfast.agents.postgresql.setting_changes import parse_values
 from standfast.agents.programs import REPORT_BYTES_MAX
@@ -96,7 +96,7 @@ def read_copy_files(data: bytes, directory: Path) -> object:
     for path in (
         instance.work / "state.json",
         instance.work / "progress",
-        instance.work / archive.TAKEOVER_FILE,
+        instance.work / TAKEOVER_FILE,
         instance.data / "postmaster.pid",
         instance.data / "global/pg_control",
         instance.config,

@@ -26,8 +26,8 @@ from tests.contract.agents.postgresql_copies import (
 )
 from tests.support.waiting import eventually
 
-from standfast.agents.postgresql.archive import TAKEOVER_FILE, Takeover
-from standfast.agents.postgresql.instance import ArchiveProgress
+from standfast.agents.postgresql.archive import Takeover
+from standfast.agents.postgresql.instance import TAKEOVER_FILE, ArchiveProgress
 from standfast.agents.postgresql.restore_filter import RESTORE_S_MAX
 from standfast.linux.process_table import read_start_time
 from standfast.wire.replica_agent import ConditionKind, ReplicaReport, ReplicaState

@@ -20,6 +20,7 @@ from standfast.agents.contract import OperationError, warn
 from standfast.agents.postgresql import processes, restore_filter, sql, wal_spool
 from standfast.agents.postgresql.instance import (
     JSON_BYTES_MAX,
+    TAKEOVER_FILE,
     ArchiveProgress,
     ArchiveSettings,
     Instance,
@@ -42,7 +43,6 @@ FREE_SHARE_MIN = 0.2  # of the WAL volume; a standby holds no further copies bel
 
 ERROR_FILE = "archive-error"  # the last file that the archiver process could not archive, and why
 SPOOL_STEP = "spool"  # in ERROR_FILE, instead of a name, if the process could not fill the spool
-TAKEOVER_FILE = "archive-takeover.json"
 
 # The position is read first, so each segment up to it is either listed or archived.
 _PROGRESS = f"""

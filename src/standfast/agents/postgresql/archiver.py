@@ -19,7 +19,7 @@ from pathlib import Path
 from standfast.agents.contract import Exit, OperationError, log_line
 from standfast.agents.postgresql import archive, history_files, layout, restore_filter, wal_spool
 from standfast.agents.postgresql.archive_module import ModuleArchiver
-from standfast.agents.postgresql.instance import Instance, read_text, switch_user
+from standfast.agents.postgresql.instance import TAKEOVER_FILE, Instance, read_text, switch_user
 from standfast.agents.postgresql.observation import read_newest_history
 from standfast.agents.postgresql.shell_commands import expand_command, run_command
 from standfast.linux.file_replacement import replace_file
@@ -52,7 +52,7 @@ def _take_over(instance: Instance) -> None:
         with layout.lock_files(instance):
             if wal_spool.copy_to_spool(instance, name):
                 wal_spool.mark_due(instance, name)
-    (instance.work / archive.TAKEOVER_FILE).unlink()
+    (instance.work / TAKEOVER_FILE).unlink()
 
 
 def _update_holds(instance: Instance) -> None:

@@ -36,6 +36,7 @@ JSON_BYTES_MAX = 4 * 2**20
 HOLDING = "pgsql_tmp.standfast"  # the agent's directory on a volume; the prefix keeps it out of backups
 LOST_AND_FOUND = "lost+found"
 DECLARATION_FILE = "standfast_declaration"  # in the data directory, so that seeds and rewinds copy its token
+TAKEOVER_FILE = "archive-takeover.json"  # in the agent's directory; it applies to one `data_id`
 
 _DEBIAN_DATA = re.compile(r"/var/lib/postgresql/([0-9]+/[^/]+)")
 _BINDIRS = ("/usr/lib/postgresql/{}/bin", "/usr/pgsql-{}/bin")

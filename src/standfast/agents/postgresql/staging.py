@@ -16,6 +16,7 @@ from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import history_files, layout, wal_spool
 from standfast.agents.postgresql.instance import (
     HOLDING,
+    TAKEOVER_FILE,
     Instance,
     LocalState,
     find_wal_volume,
@@ -140,6 +141,7 @@ def activate(
         phases = _plan_move(instance, name, _LIVE)
         instance.state = state or LocalState()
         instance.save_state()
+        (instance.work / TAKEOVER_FILE).unlink(missing_ok=True)
         _move(instance, phases)
     instance.refresh_data_id()
 
