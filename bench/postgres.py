@@ -128,7 +128,10 @@ class Comparison:
         for system in self.systems:
             self._run_after_checkpoint(system, BALLAST if is_dirty else "select")
             node = self.lab.node(self.wait_for_roles(system)[0])
-            script = f"pid=$(head -1 {system.data}/postmaster.pid); kill -KILL $pid $(ps -o pid= --ppid $pid)"
+            script = (  # a child can exit by itself once the postmaster is gone
+                f"pid=$(head -1 {system.data}/postmaster.pid); children=$(ps -o pid= --ppid $pid); "
+                "kill -KILL $pid && { kill -KILL $children || true; }"
+            )
             clients = [system.name, VIRTUAL_IP] if system is self.standfast else [system.name]
             outages |= self._measure(clients, partial(must, node, ("sh", "-c", script)), phase_s)
         return outages
