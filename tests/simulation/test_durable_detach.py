@@ -1,5 +1,6 @@
 """A database with requires="quorum" fails over without a fence device, and only if its primary can commit no more."""
 
+import shutil
 from functools import cache
 
 import pytest
@@ -135,6 +136,21 @@ def test_deposed_primary_is_not_adopted_after_the_loss_of_every_store():
     (status,) = list_replica_statuses(run_and_sample(world, 34_500))
     assert status.primary is None
     assert "have diverged" in status.text
+
+
+def test_cluster_founded_with_a_reinstalled_node_overtakes_the_epoch_of_its_records():
+    restarts = ((ms, Crash(nodeid, 500)) for ms in (6_000, 12_000, 18_000) for nodeid in (1, 2))
+    reinstallation = (24_000, EraseDisk(2, 1_000, data=False, records=True))
+    world = build_world((0, Crash(3, 25_000)), *restarts, (24_000, Crash(1, 8_000)), reinstallation)
+    numbers = []
+    world.time.call_at(FAULT_MS + 24_100, lambda: shutil.rmtree(world.machines[2].place.state_dir))
+    for ms in (23_900, 31_900):
+        world.time.call_at(
+            FAULT_MS + ms, lambda: numbers.append(world.machines[2].daemon.participant.session.state.epoch)
+        )
+    state = run_and_sample(world)
+    before, founded = numbers
+    assert founded + 1 < before < state.replicas[CLONE].version.epoch
 
 
 def build_minority(override, *schedule, gap_ms=0):

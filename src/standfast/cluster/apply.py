@@ -123,7 +123,7 @@ def admit_snapshot_joiners(state: ClusterState, snapshot: entries.Snapshot) -> C
     """Admit the nodes that join with a snapshot. Only those nodes use the state that the snapshot carries."""
     state = _advance_clock(state, snapshot.now_ms, snapshot.wall_s)
     for joiner in snapshot.joiners:
-        state = membership.admit_node(state, joiner, state.now_ms)
+        state = membership.admit_node(membership.overtake_epoch(state, joiner), joiner, state.now_ms)
     return state
 
 

@@ -217,6 +217,7 @@ def list_joiners(state: ClusterState, view: CoordinatorView) -> tuple[Joiner, ..
             protocol=h.protocol,
             store=h.store,
             attributes=h.attributes,
+            epoch_seen=h.epoch_seen,
         )
         for h in _list_unsynced_hellos(view)
         if h.lineage is None

@@ -118,6 +118,7 @@ class Joiner(Struct, frozen=True, kw_only=True):
     protocol: int
     store: Store = ()
     attributes: tuple[NodeAttribute, ...] = ()
+    epoch_seen: Epoch = Epoch()
 
 
 class Inventory(Struct, frozen=True, tag=True, kw_only=True):

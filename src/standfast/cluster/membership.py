@@ -81,6 +81,19 @@ def begin_epoch(state: ClusterState, begin: BeginEpoch, by: NodeId, view_id: int
     return reevaluate_placement(state) if is_change else _continue_with_same_nodes(state)
 
 
+def overtake_epoch(state: ClusterState, joiner: Joiner) -> ClusterState:
+    """Raise the epoch number above the one that a joining node remembers from another epoch.
+
+    Nodes that have lost their disks can found a cluster with a number that was used before. Versions in the durable
+    store begin with that number, so an older record on an absent node's disk would outrank this cluster's.
+    """
+    seen = joiner.epoch_seen
+    if seen.number < state.epoch or seen == state.current_epoch:
+        return state
+    is_known = state.protocol >= protocol_versions.RISING_EPOCHS_SINCE
+    return replace(state, epoch=seen.number + 1, kept=()) if is_known else state
+
+
 def _has_left_cleanly(state: ClusterState, member: Member) -> bool:
     """Whether it left cleanly, with no kernel lockspace, and no lock holder or service that may still run on it.
 

@@ -60,6 +60,7 @@ MANUAL_PROMOTIONS_SINCE = 6  # an election respects the writes of a copy that wa
 ORPHANED_RECORDS_SINCE = (
     6  # a cold start deletes the replication record of a clone that is no longer configured
 )
+RISING_EPOCHS_SINCE = 6  # the epoch number exceeds those that joining nodes remember
 MAJORITY_VERSIONS_SINCE = 6  # a replication record that a majority writes gets no version from the clock
 ABSENT_COPIES_SINCE = 6  # an election that must compare all copies names only the absent ones
 LOGS_SINCE = 5  # a node asks another for the logs of a service

@@ -83,6 +83,7 @@ FIELDS_SINCE: dict[str, int] = {
     "ClusterState.attributes": 3,
     "Hello.attributes": 3,
     "Joiner.attributes": 3,
+    "Joiner.epoch_seen": 6,
     "Member.attribute_writes": 3,
     "Messaging.disk": 3,
     "Remark.check": 3,
