@@ -13,7 +13,7 @@ from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.forecast.failure_forecast import forecast_node_failure
 from standfast.cluster.replicas.availability import list_irreplaceable_nodes
 from standfast.cluster.replicas.clone_view import CloneView
-from standfast.cluster.replicas.deposed_primaries import may_be_deposed
+from standfast.cluster.replicas.deposed_primaries import list_unfenced_primaries, may_be_deposed
 from standfast.cluster.replicas.replica_set import ReplicaRequest, ReplicaSet
 from standfast.cluster.replicas.replica_state import _list_compared_nodes
 from standfast.cluster.state import ConfigRequest
@@ -138,12 +138,16 @@ def test_deposed_primary_is_not_adopted_after_the_loss_of_every_store():
     assert "have diverged" in status.text
 
 
+def erase_state_directory(world, ms, nodeid):
+    world.time.call_at(FAULT_MS + ms, lambda: shutil.rmtree(world.machines[nodeid].place.state_dir))
+
+
 def test_cluster_founded_with_a_reinstalled_node_overtakes_the_epoch_of_its_records():
     restarts = ((ms, Crash(nodeid, 500)) for ms in (6_000, 12_000, 18_000) for nodeid in (1, 2))
     reinstallation = (24_000, EraseDisk(2, 1_000, data=False, records=True))
     world = build_world((0, Crash(3, 25_000)), *restarts, (24_000, Crash(1, 8_000)), reinstallation)
     numbers = []
-    world.time.call_at(FAULT_MS + 24_100, lambda: shutil.rmtree(world.machines[2].place.state_dir))
+    erase_state_directory(world, 24_100, 2)
     for ms in (23_900, 31_900):
         world.time.call_at(
             FAULT_MS + ms, lambda: numbers.append(world.machines[2].daemon.participant.session.state.epoch)
@@ -458,9 +462,20 @@ def sample_healthy_pair():
     return run_and_sample(build_world(nosync=("node3",)), 0)
 
 
-def test_comparison_takes_no_version_from_the_clock():
-    """From a single disk, such a version would later outrank the records of a majority."""
-    assert sample_healthy_pair().replicas[CLONE].record.epoch_offset == 0
+def test_record_after_the_loss_of_all_stores_outranks_that_of_a_removed_node():
+    earlier = sample_healthy_pair().replicas[CLONE].version
+    world = build_world((0, PowerCut((1_000, 1_000, 1_000))))
+    for nodeid in world.machines:
+        erase_state_directory(world, 100, nodeid)
+    assert run_and_sample(world).replicas[CLONE].version.epoch > earlier.epoch + 1_000
+
+
+def test_without_a_verified_record_a_lost_node_without_a_copy_may_be_the_primary():
+    state = run_and_sample(build_world((0, Crash(3, LATE))))
+    assert list_unfenced_primaries(state, CloneView(state, CLONE)) == []
+    victims = (replace(state.fence.victims[0], nodeid=4),)
+    state = replace(state, replicas={CLONE: ReplicaSet()}, fence=replace(state.fence, victims=victims))
+    assert list_unfenced_primaries(state, CloneView(state, CLONE)) == [state.name_of(4)]
 
 
 def test_comparison_waits_for_an_absent_node_without_a_copy():

@@ -54,12 +54,14 @@ def reject_deposed_roles(state: ClusterState, inventory: Inventory, sender: Node
 
 
 def list_unfenced_primaries(state: ClusterState, view: CloneView) -> list[str]:
-    """Return the lost nodes that may still acknowledge writes although the primary role was released."""
+    """Return the lost nodes that may still acknowledge writes although the primary role was released.
+
+    Without a verified record, that can be any of them, even one that has since been left without a copy.
+    """
     replicas = state.replicas[view.name]
-    recorded = (replicas.record.primary.node,) if replicas.record else ()
-    suspects = recorded if replicas.is_verified else (*recorded, *view.nodes)
+    known = replicas.record.primary.node if replicas.record and replicas.is_verified else None
     lost = (state.name_of(victim.nodeid) for victim in state.fence.victims)
-    return [node for node in lost if view.requires_quorum and node in suspects]
+    return [node for node in lost if view.requires_quorum and known in (None, node)]
 
 
 def describe_absent_rival(state: ClusterState, name: ServiceName, *, is_promoted: bool) -> str:

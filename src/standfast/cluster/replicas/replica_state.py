@@ -245,7 +245,7 @@ def _list_compared_nodes(state: ClusterState, replicas: ReplicaSet, view: CloneV
     """Return the nodes that an election without a usable record waits for.
 
     Without fencing, that includes a removed node, which may still be the primary. It also includes every absent node:
-    only the clock could outrank its record, and such a version would outrank the majority's later ones too.
+    with it, a majority might verify an earlier record and continue, and this one's version would outrank theirs.
     """
     record, nodes = replicas.record, set(view.nodes)
     if record and record.electorates:

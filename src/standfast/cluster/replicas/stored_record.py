@@ -120,10 +120,11 @@ def _may_be_outranked(state: ClusterState, name: ServiceName) -> bool:
     replicas = state.replicas[name]
     if state.protocol < MAJORITY_VERSIONS_SINCE or state.ballot.table.arbiter:
         return True
-    if is_quorate_minority(state) or find_majority_obstacle(state, replicas):
-        return True
-    is_complete = CloneView(state, name).requires_quorum and not list_absent_nodes(state)
-    return not (replicas.is_verified or is_complete)
+    return (
+        not replicas.is_verified
+        or is_quorate_minority(state)
+        or bool(find_majority_obstacle(state, replicas))
+    )
 
 
 def _is_newest_record(state: ClusterState, replicas: ReplicaSet, witnesses: Collection[NodeId]) -> bool:
