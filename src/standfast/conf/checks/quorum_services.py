@@ -99,6 +99,9 @@ def _find_database_obstacle(service: Service, config: Cluster) -> tuple[str, str
     ):
         if applies:
             return f"{setting} allows quorum without a majority", "remove that setting"
+    if config.fence_daemon.clean_start or config.fence_daemon.skip_undefined:
+        setting = "clean_start" if config.fence_daemon.clean_start else "skip_undefined"
+        return f"{setting} assumes that an absent node runs no primary", "remove that setting"
     return None
 
 

@@ -173,7 +173,8 @@ REMEDIES = {
     "I407": "Keep only resources in a clone that can be active on several nodes at once.",
     "I470": "Let the service require fencing, or move its address to a separate service that does not depend on it.",
     "I471": "Set `requires=quorum` on both services or on neither, or remove the dependency.",
-    "I472": "Use synchronous replication and three or more nodes without a tiebreaker, or let the database require fencing.",
+    "I472": "Use synchronous replication and three or more nodes without a tiebreaker or `clean_start`, "
+    "or let the database require fencing.",
     "I408": "Remove one of these rules. Put `colocate` into the service that starts later.",
     "I409": "Remove one of these requirements, or turn it into a preference.",
     "I410": "Lower the `demand`, or raise the `capacity` of a node that may run the service.",

@@ -36,6 +36,8 @@ def test_synchronous_database_with_a_majority_is_accepted(setup):
         ({"votes": (1, 1, 1, 1), "quorum": '<cman auto_tie_breaker="1"/>'}, "auto_tie_breaker allows"),
         ({"quorum": '<cman last_man_standing="1" wait_for_all="1"/>'}, "last_man_standing allows"),
         ({"votes": (1, 1, 1, 1), "quorum": '<cman expected_votes="3"/>'}, "expected_votes allows"),
+        ({"quorum": '<fence_daemon clean_start="1"/>'}, "clean_start assumes"),
+        ({"quorum": '<fence_daemon skip_undefined="1"/>'}, "skip_undefined assumes"),
         ({"resources": '<ocf.test.db name="db"/>'}, "two primaries"),
         ({"resources": f'{DATABASE}<ocf.test.db name="other"/>'}, "two primaries"),
         ({"resources": f'{DATABASE}<clusterfs name="f" device="/dev/sdb" mountpoint="/a"/>'}, "is storage"),
