@@ -15,9 +15,10 @@ from standfast.cluster.replicas.availability import list_irreplaceable_nodes
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.deposed_primaries import list_unfenced_primaries, may_be_deposed
 from standfast.cluster.replicas.replica_set import ReplicaRequest, ReplicaSet
-from standfast.cluster.replicas.replica_state import _list_compared_nodes
+from standfast.cluster.replicas.replica_state import _list_compared_nodes, update_replica_sets
+from standfast.cluster.replicas.stored_record import is_reservation_pending, put_replica_set, store_record
 from standfast.cluster.state import ConfigRequest
-from standfast.cluster.store.durable_store import REPLICATION, select_kind
+from standfast.cluster.store.durable_store import OFFSET, REPLICATION, get_record, select_kind
 from standfast.conf.instances import make_copy_name
 from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.devtools.simulation.chronicle import ReplicaPromoted
@@ -468,6 +469,30 @@ def test_record_after_the_loss_of_all_stores_outranks_that_of_a_removed_node():
     for nodeid in world.machines:
         erase_state_directory(world, 100, nodeid)
     assert run_and_sample(world).replicas[CLONE].version.epoch > earlier.epoch + 1_000
+
+
+def test_unverified_record_is_not_replaced_before_a_majority_has_stored_the_offset():
+    """From a single disk, the successor's version would otherwise outrank the majority's later records."""
+    state = sample_healthy_pair()
+    unverified = replace(state.replicas[CLONE], is_verified=False, store_index=0)
+    state = replace(state, index=state.index + 1, replicas={CLONE: unverified})
+    state = update_replica_sets(state)
+    offset = int(get_record(state.store, OFFSET).value)
+    assert offset == state.wall_s * 1000 > unverified.record.epoch_offset
+    for writers in (1, 2):
+        members = [replace(one, store_index=state.index * (one.nodeid <= writers)) for one in state.members]
+        is_pending = is_reservation_pending(replace(state, members=tuple(members)), state.replicas[CLONE])
+        assert is_pending == (writers == 1)
+    state = put_replica_set(state, CLONE, replace(unverified, is_verified=True))
+    assert store_record(state, CLONE, unverified.record).replicas[CLONE].record.epoch_offset == offset
+
+
+def test_primary_that_alone_has_every_write_cannot_leave_the_domain():
+    state = sample_healthy_pair()
+    assert list_irreplaceable_nodes(state, CLONE, ("node2", "node3"), is_renamed=False) == []
+    replicas = state.replicas[CLONE]
+    state = put_replica_set(state, CLONE, replace(replicas, record=replace(replicas.record, guaranteed=0)))
+    assert list_irreplaceable_nodes(state, CLONE, ("node2", "node3"), is_renamed=False) == ["node1"]
 
 
 def test_without_a_verified_record_a_lost_node_without_a_copy_may_be_the_primary():

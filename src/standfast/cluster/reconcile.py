@@ -33,6 +33,7 @@ from standfast.cluster.participant_effects import (
 )
 from standfast.cluster.participant_events import DlmPhase
 from standfast.cluster.reconciliation import Permission, Reconciliation
+from standfast.cluster.replicas.deposed_primaries import stop_deposed_role
 from standfast.cluster.replication.releases import get_min_protocol_for_type
 from standfast.cluster.replication.replica import Identity
 from standfast.cluster.roles.facts import BarrierFact
@@ -56,7 +57,13 @@ from standfast.services.instance_index import (
 )
 from standfast.services.scheduler.placement import get_placement_order
 from standfast.services.state.handover import Handovers
-from standfast.services.state.proposal import CleanupFailed, FailureReport, PartiallyStopped, ServiceFact
+from standfast.services.state.proposal import (
+    CleanupFailed,
+    FailureReport,
+    FoundRunning,
+    PartiallyStopped,
+    ServiceFact,
+)
 from standfast.services.state.record import ServiceRecord, ServiceState, get_migration_target
 from standfast.services.work.reconcile import (
     Phase,
@@ -437,6 +444,8 @@ def _reconcile_services(
             wanted = retry_failed_stop(record, work, state, me) or wanted
         if isinstance(wanted, CleanupFailed):
             wanted = report_second_instance(wanted, state, me)
+        if isinstance(wanted, FoundRunning):
+            wanted = stop_deposed_role(wanted, state, me)
         wanted = report_stopped_failure(wanted, work, state)
         step: ServiceTask | ServiceFact | BarrierFact | None = gate.filter_step(record, work, wanted)
         if record is not None and (is_copy(record.name) or is_primary(record.name)):

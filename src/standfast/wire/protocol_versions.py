@@ -61,7 +61,7 @@ ORPHANED_RECORDS_SINCE = (
     6  # a cold start deletes the replication record of a clone that is no longer configured
 )
 RISING_EPOCHS_SINCE = 6  # the epoch number exceeds those that joining nodes remember
-MAJORITY_VERSIONS_SINCE = 6  # a replication record that a majority writes gets no version from the clock
+MAJORITY_VERSIONS_SINCE = 6  # a majority gives a replication record only an offset that it has reserved
 ABSENT_COPIES_SINCE = 6  # an election that must compare all copies names only the absent ones
 LOGS_SINCE = 5  # a node asks another for the logs of a service
 DESCRIPTION_SINCE = 5  # a changed description does not redefine its service

@@ -85,7 +85,7 @@ def list_irreplaceable_nodes(
 ) -> list[str]:
     """Return the nodes outside `kept` without which a comparison of the copies could miss acknowledged writes.
 
-    Copies are compared if no record is verified, and after a rename, which discards the record.
+    Copies are compared after a rename, which discards the record, and if it is or later becomes unverified.
     """
     view, replicas = CloneView(state, name), state.replicas[name]
     record, reports = replicas.record, {node: fact.report for node, fact in replicas.reports.items()}
@@ -96,7 +96,11 @@ def list_irreplaceable_nodes(
             for node in view.nodes
             if node not in reports or reports[node].state is not ReplicaState.EMPTY
         )
-    if is_renamed and record and view.settings.policy is not ReplicationPolicy.ASYNC:
+    if (
+        (is_renamed or view.requires_quorum)
+        and record
+        and view.settings.policy is not ReplicationPolicy.ASYNC
+    ):
         recorded = (record.primary, *record.standbys)
         intact = [
             copy
@@ -109,7 +113,7 @@ def list_irreplaceable_nodes(
             )
         ]
         if record.primary not in intact and not has_enough_standbys(record, intact):
-            needed += (copy.node for copy in recorded)
+            needed += (copy.node for copy in recorded if is_renamed or copy.node in view.nodes)
     return [node for node in needed if node not in kept]
 
 

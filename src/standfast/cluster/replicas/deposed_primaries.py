@@ -9,8 +9,10 @@ from standfast.cluster.entry import Inventory
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
 from standfast.cluster.replicas.replica_set import ReplicationRecord
 from standfast.cluster.state import ClusterState
-from standfast.conf.instances import make_primary_name
+from standfast.conf.instances import get_configured_name, is_primary, make_primary_name
 from standfast.ids import NodeId, ServiceName
+from standfast.services.state.proposal import FoundRunning
+from standfast.services.work.tasks import StopService
 
 
 def update_deposed_nodes(
@@ -51,6 +53,13 @@ def reject_deposed_roles(state: ClusterState, inventory: Inventory, sender: Node
             running = tuple(other for other in inventory.running if other != role)
             inventory = replace(inventory, running=running, pending=(*inventory.pending, role))
     return inventory
+
+
+def stop_deposed_role(found: FoundRunning, state: ClusterState, me: NodeId) -> FoundRunning | StopService:
+    """Return a stop instead of the report of a deposed primary, whose adoption would displace its successor."""
+    if is_primary(found.service) and is_deposed(state, get_configured_name(found.service), state.name_of(me)):
+        return StopService(service=found.service, generation=found.generation, because="it has been replaced")
+    return found
 
 
 def list_unfenced_primaries(state: ClusterState, view: CloneView) -> list[str]:

@@ -31,11 +31,13 @@ from standfast.cluster.replicas.promotion_rule import (
 )
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported, ReplicaSet
 from standfast.cluster.replicas.stored_record import (
+    is_reservation_pending,
     list_absent_nodes,
     load_record,
     make_report_key,
     may_write_record,
     put_replica_set,
+    reserve_offset,
     store_record,
 )
 from standfast.cluster.replication.releases import reset_newer_protocol_fields
@@ -69,6 +71,7 @@ def update_replica_sets(state: ClusterState, joiners: Collection[Joiner] = ()) -
     for name in clones:
         if joiners or name not in state.replicas:
             state = load_record(state, name, joiners)
+        state = reserve_offset(state, name)
         view = CloneView(state, name)
         state = put_replica_set(state, name, _drop_obsolete_entries(state.replicas[name], view))
         if (is_cut_off := is_primary_cut_off(state, view)) != state.replicas[name].is_cut_off:
@@ -131,6 +134,8 @@ def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
     claims too little makes that election wait for the former primary.
     """
     replicas, owner = state.replicas[view.name], view.owner
+    if is_reservation_pending(state, replicas):
+        return state
     record, reports = replicas.record, view.select_current_reports(replicas)
     if owner is not None and view.is_promoting and replicas.is_electing and owner in replicas.scores:
         # Without fencing, a primary is replaceable only after a barrier on its new timeline.
@@ -236,6 +241,8 @@ def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
         election = elect_by_record(record, reports, accepts_loss=accepts_loss and not silent)
     if election.obstacle and expected:
         return Election((), ReasonCode.REPLICA_AWAITS_POSITIONS(nodes=join_nodes(expected)))
+    if election.candidates and is_reservation_pending(state, replicas):
+        return Election(())
     if record and state.protocol >= MANUAL_PROMOTIONS_SINCE:
         return respect_manual_promotions(election, record, reports)
     return election
@@ -244,8 +251,8 @@ def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
 def _list_compared_nodes(state: ClusterState, replicas: ReplicaSet, view: CloneView) -> set[str]:
     """Return the nodes that an election without a usable record waits for.
 
-    Without fencing, that includes a removed node, which may still be the primary. It also includes every absent node:
-    with it, a majority might verify an earlier record and continue, and this one's version would outrank theirs.
+    Without fencing, that includes a removed node, which may still be the primary. It also includes every absent node,
+    because one without a copy may have been the primary in a record that the members have lost.
     """
     record, nodes = replicas.record, set(view.nodes)
     if record and record.electorates:

@@ -64,6 +64,8 @@ def _find_refusal(state: ClusterState, change: ChangeReplica) -> Reason:
         source = replicas.reports.get(view.owner or "")
         has_source = view.is_promoted and source and source.report.state is ReplicaState.PRIMARY
         return NO_REASON if has_source and view.owner != change.node else ReasonCode.REPLICA_NO_SOURCE()
+    if not may_write_record(state, view) and view.requires_quorum:
+        return ReasonCode.REPLICA_PRIMARY_UNFENCED(node=state.name_of(state.fence.victims[0].nodeid))
     if not replicas.is_electing or not may_write_record(state, view):
         return ReasonCode.REPLICA_MAY_HAVE_PRIMARY()
     if replicas.scores:

@@ -14,12 +14,14 @@ from standfast.cluster.replicas.electorates import (
     find_majority_obstacle,
     is_majority,
     is_quorate_minority,
+    is_record_durable,
     update_electorates,
 )
 from standfast.cluster.replicas.replica_set import ReplicaSet, ReplicationRecord
 from standfast.cluster.replication.releases import encode_for_protocol
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import (
+    OFFSET,
     REPLICATION,
     UNVERIFIED,
     YES,
@@ -29,9 +31,7 @@ from standfast.cluster.store.durable_store import (
     get_record,
     put_record,
 )
-from standfast.cluster.store.store_replication import (
-    write_record_if_changed,
-)
+from standfast.cluster.store.store_replication import write_record, write_record_if_changed
 from standfast.ids import NodeId, ServiceName
 from standfast.wire.protocol_versions import CLONES_SINCE, MAJORITY_VERSIONS_SINCE
 
@@ -65,8 +65,8 @@ def store_record(
 ) -> ClusterState:
     """Write the next revision. With `overrides`, it also outranks the unknown records of absent nodes."""
     last = get_record(state.store, REPLICATION, name).version
-    overrides = overrides and _may_be_outranked(state, name)
-    offset = max(record.epoch_offset, last.epoch - state.epoch, state.wall_s * 1000 if overrides else 0)
+    clock = state.wall_s * 1000 if overrides and _may_be_outranked(state, name) else 0
+    offset = max(record.epoch_offset, last.epoch - state.epoch, _get_reserved_offset(state), clock)
     record = update_electorates(state, name, update_deposed_nodes(state, name, record))
     record = replace(record, revision=record.revision + 1, epoch_offset=offset)
     text = encode_for_protocol(record, CLONES_SINCE, lossless=True).decode()  # the same in every release
@@ -104,6 +104,8 @@ def load_record(state: ClusterState, name: ServiceName, joiners: Collection[Join
     )
     is_verified = _is_newest_record(state, replicas, witnesses)
     replicas = replace(replicas, witnesses=tuple(sorted(witnesses)), is_verified=is_verified)
+    if _needs_reservation(state, replicas):
+        replicas = replace(replicas, store_index=0)  # the joiners may have raised the highest version
     return _mark_unverified_disks(put_replica_set(state, name, replicas), name)
 
 
@@ -112,19 +114,42 @@ def list_absent_nodes(state: ClusterState) -> list[str]:
     return [node.name for node in state.config.nodes if state.member(node.nodeid) is None]
 
 
-def _may_be_outranked(state: ClusterState, name: ServiceName) -> bool:
-    """Return False if a majority holds the newest record, so that the present epoch outranks all absent nodes.
-
-    A higher version would then do harm: if it reached only one disk, it would later outrank the majority's records.
-    """
+def reserve_offset(state: ClusterState, name: ServiceName) -> ClusterState:
+    """Store the clock as the offset with which the successor of an unverified record outranks all unknown ones."""
     replicas = state.replicas[name]
-    if state.protocol < MAJORITY_VERSIONS_SINCE or state.ballot.table.arbiter:
-        return True
-    return (
-        not replicas.is_verified
-        or is_quorate_minority(state)
-        or bool(find_majority_obstacle(state, replicas))
-    )
+    if replicas.store_index or not _needs_reservation(state, replicas):
+        return state
+    offset = max(_get_reserved_offset(state), state.wall_s * 1000)
+    state = write_record(state, StoredRecord(OFFSET, permanent=str(offset)))
+    return put_replica_set(state, name, replace(replicas, store_index=state.index))
+
+
+def is_reservation_pending(state: ClusterState, replicas: ReplicaSet) -> bool:
+    """Return True until a majority has stored the offset that replaces an unverified record.
+
+    A record with an offset that the majority lacks could reach a single disk, and later outrank the majority's.
+    """
+    return _needs_reservation(state, replicas) and not is_record_durable(state, replicas)
+
+
+def _needs_reservation(state: ClusterState, replicas: ReplicaSet) -> bool:
+    return not replicas.is_verified and _are_majorities_ordered(state)
+
+
+def _are_majorities_ordered(state: ClusterState) -> bool:
+    """Return True if a majority's epoch and reserved offset outrank the records of all absent nodes."""
+    return state.protocol >= MAJORITY_VERSIONS_SINCE and not state.ballot.table.arbiter
+
+
+def _get_reserved_offset(state: ClusterState) -> int:
+    offset = decode_value(get_record(state.store, OFFSET), int) or 0
+    return offset if state.protocol >= MAJORITY_VERSIONS_SINCE else 0
+
+
+def _may_be_outranked(state: ClusterState, name: ServiceName) -> bool:
+    """Return True if only the present clock can outrank the absent nodes, because the members are no majority."""
+    is_minority = is_quorate_minority(state) or find_majority_obstacle(state, state.replicas[name])
+    return bool(is_minority) or not _are_majorities_ordered(state)
 
 
 def _is_newest_record(state: ClusterState, replicas: ReplicaSet, witnesses: Collection[NodeId]) -> bool:

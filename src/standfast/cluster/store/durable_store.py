@@ -30,6 +30,7 @@ NODE = "node"  # by node name: JSON of stored_nodes.StoredNode
 RENAME = "rename"  # by the old name of a service: its new name, until the old one is gone
 REPLICATION = "replication"  # by clone: JSON of its ReplicationRecord
 UNVERIFIED = "unverified"  # by "CLONE NODEID": YES if that node may once have had a newer replication record
+OFFSET = "offset"  # the lowest epoch_offset of the replication records that are written from now on
 ROLLOUT = "rollout"  # JSON of the last rollout
 TOKENS = "tokens"  # the number of the last block of fencing tokens
 FENCED = "fenced"  # by node id: JSON of its last Fencing, until it is online again
