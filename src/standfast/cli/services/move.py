@@ -71,7 +71,7 @@ PROGRAM = "standfast service move"
     JSON,
     *WAIT_OPTIONS,
     description="A virtual machine is live-migrated. The move leaves no location constraint behind.\n\n"
-    f"{BULK_DESCRIPTION} A service that could not reach the target node is not interrupted.",
+    f"{BULK_DESCRIPTION} A service that cannot move to the target node keeps running.",
     exit_status="0 on success. For one service, a failure has the exit status of clusvcadm; for several, it is 1.",
     synopsis=("[<options>] <service>... [<node>]", "[<options>] --preferred [<service>...]"),
     exclusive=("--preferred", "-m"),

@@ -24,7 +24,7 @@ from standfast.wire.control.protocol import GetStatus, Move
 Plan = TypeVar("Plan")
 Result = TypeVar("Result")
 
-DRY_RUN = Option("-n, --dry-run", "Show which services would start or stop, and change nothing")
+DRY_RUN = Option("-n, --dry-run", "Show the effect on services, and change nothing")
 CHANGE_NOTHING = Option("-n, --dry-run", "Show what would be done, and change nothing")
 PLAN_ONLY = Option(
     "-n, --dry-run, --plan", "Show which services would move, and change nothing", key="dry_run"

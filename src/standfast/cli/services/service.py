@@ -59,7 +59,7 @@ Command(
 @Command(f"{PROGRAM} disable", *_PARAMETERS, FORCE)
 @Command(f"{PROGRAM} freeze", *_PARAMETERS)
 @Command(f"{PROGRAM} unfreeze", *_PARAMETERS)
-@Command(f"{PROGRAM} restart", *_PARAMETERS, FORCE, description="A clone is restarted one copy at a time.")
+@Command(f"{PROGRAM} restart", *_PARAMETERS, FORCE)
 @Command(
     f"{PROGRAM} repair",
     *_PARAMETERS,
