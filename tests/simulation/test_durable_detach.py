@@ -477,13 +477,14 @@ def test_unverified_record_is_not_replaced_before_a_majority_has_stored_the_offs
     unverified = replace(state.replicas[CLONE], is_verified=False, store_index=0)
     state = replace(state, index=state.index + 1, replicas={CLONE: unverified})
     state = update_replica_sets(state)
-    offset = int(get_record(state.store, OFFSET).value)
+    offset = int(get_record(state.store, OFFSET, CLONE).value)
     assert offset == state.wall_s * 1000 > unverified.record.epoch_offset
     for writers in (1, 2):
         members = [replace(one, store_index=state.index * (one.nodeid <= writers)) for one in state.members]
-        is_pending = is_reservation_pending(replace(state, members=tuple(members)), state.replicas[CLONE])
+        is_pending = is_reservation_pending(replace(state, members=tuple(members)), CLONE)
         assert is_pending == (writers == 1)
-    state = put_replica_set(state, CLONE, replace(unverified, is_verified=True))
+    state = put_replica_set(state, CLONE, replace(state.replicas[CLONE], is_verified=True))
+    assert is_reservation_pending(state, CLONE)
     assert store_record(state, CLONE, unverified.record).replicas[CLONE].record.epoch_offset == offset
 
 

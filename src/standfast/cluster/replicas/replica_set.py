@@ -77,7 +77,7 @@ class ReplicaSet(Struct, frozen=True, kw_only=True):
     witnesses: tuple[NodeId, ...] = ()  # nodes that have contributed a record and have never lost theirs
     is_verified: bool = False  # no absent node can have acted on a newer record
     version: RecordVersion | None = None  # of the record, once this cluster state has written it
-    store_index: int = 0  # of that write or, until the record is verified, of the reserved offset
+    store_index: int = 0  # of that write, or of a later reservation of an offset
     is_durable: bool = False
     is_electing: bool = False  # the primary has stopped, or was released under requires="quorum"
     key: str = ""  # changes with the record and with `is_electing`, which outdates all reports

@@ -31,6 +31,7 @@ from standfast.cluster.replicas.promotion_rule import (
 )
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported, ReplicaSet
 from standfast.cluster.replicas.stored_record import (
+    RESERVATION_PENDING,
     is_reservation_pending,
     list_absent_nodes,
     load_record,
@@ -134,7 +135,7 @@ def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
     claims too little makes that election wait for the former primary.
     """
     replicas, owner = state.replicas[view.name], view.owner
-    if is_reservation_pending(state, replicas):
+    if is_reservation_pending(state, view.name):
         return state
     record, reports = replicas.record, view.select_current_reports(replicas)
     if owner is not None and view.is_promoting and replicas.is_electing and owner in replicas.scores:
@@ -241,8 +242,8 @@ def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
         election = elect_by_record(record, reports, accepts_loss=accepts_loss and not silent)
     if election.obstacle and expected:
         return Election((), ReasonCode.REPLICA_AWAITS_POSITIONS(nodes=join_nodes(expected)))
-    if election.candidates and is_reservation_pending(state, replicas):
-        return Election(())
+    if election.candidates and is_reservation_pending(state, view.name):
+        return Election((), RESERVATION_PENDING)
     if record and state.protocol >= MANUAL_PROMOTIONS_SINCE:
         return respect_manual_promotions(election, record, reports)
     return election

@@ -7,7 +7,12 @@ from standfast.cluster.replicas.deposed_primaries import list_unfenced_primaries
 from standfast.cluster.replicas.promotion_rule import has_final_position, join_nodes
 from standfast.cluster.replicas.record_changes import begin_term, declare_primary
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaRequest, ReplicaSet
-from standfast.cluster.replicas.stored_record import may_write_record, put_replica_set, store_record
+from standfast.cluster.replicas.stored_record import (
+    RESERVATION_PENDING,
+    may_write_record,
+    put_replica_set,
+    store_record,
+)
 from standfast.cluster.state import ClusterState, finish_request
 from standfast.ids import ServiceName
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction, get_base_identity
@@ -70,6 +75,8 @@ def _find_refusal(state: ClusterState, change: ChangeReplica) -> Reason:
         return ReasonCode.REPLICA_MAY_HAVE_PRIMARY()
     if replicas.scores:
         return ReasonCode.REPLICA_FORCE_NEEDLESS(nodes=join_nodes(replicas.scores))
+    if replicas.obstacle == RESERVATION_PENDING:  # a copy can be promoted safely
+        return RESERVATION_PENDING
     if unfenced := list_unfenced_primaries(state, view):
         return ReasonCode.REPLICA_PRIMARY_UNFENCED(node=unfenced[0])
     is_unconfirmed = fact.report.state is ReplicaState.UNCONFIRMED and bool(fact.report.identity)

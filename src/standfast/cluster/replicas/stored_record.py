@@ -34,6 +34,11 @@ from standfast.cluster.store.durable_store import (
 from standfast.cluster.store.store_replication import write_record, write_record_if_changed
 from standfast.ids import NodeId, ServiceName
 from standfast.wire.protocol_versions import CLONES_SINCE, MAJORITY_VERSIONS_SINCE
+from standfast.wire.reasons import ReasonCode
+
+RESERVATION_PENDING = ReasonCode.TEXT(
+    text="too few nodes have stored the replication record; check their disks with: standfast doctor"
+)
 
 
 def put_replica_set(state: ClusterState, name: ServiceName, replicas: ReplicaSet) -> ClusterState:
@@ -66,7 +71,7 @@ def store_record(
     """Write the next revision. With `overrides`, it also outranks the unknown records of absent nodes."""
     last = get_record(state.store, REPLICATION, name).version
     clock = state.wall_s * 1000 if overrides and _may_be_outranked(state, name) else 0
-    offset = max(record.epoch_offset, last.epoch - state.epoch, _get_reserved_offset(state), clock)
+    offset = max(record.epoch_offset, last.epoch - state.epoch, _get_reserved_offset(state, name), clock)
     record = update_electorates(state, name, update_deposed_nodes(state, name, record))
     record = replace(record, revision=record.revision + 1, epoch_offset=offset)
     text = encode_for_protocol(record, CLONES_SINCE, lossless=True).decode()  # the same in every release
@@ -104,9 +109,10 @@ def load_record(state: ClusterState, name: ServiceName, joiners: Collection[Join
     )
     is_verified = _is_newest_record(state, replicas, witnesses)
     replicas = replace(replicas, witnesses=tuple(sorted(witnesses)), is_verified=is_verified)
-    if _needs_reservation(state, replicas):
-        replicas = replace(replicas, store_index=0)  # the joiners may have raised the highest version
-    return _mark_unverified_disks(put_replica_set(state, name, replicas), name)
+    state = put_replica_set(state, name, replicas)
+    if _needs_reservation(state, name):  # anew, because the joiners may have brought a higher offset
+        state = put_replica_set(state, name, replace(replicas, store_index=0))
+    return _mark_unverified_disks(state, name)
 
 
 def list_absent_nodes(state: ClusterState) -> list[str]:
@@ -117,23 +123,27 @@ def list_absent_nodes(state: ClusterState) -> list[str]:
 def reserve_offset(state: ClusterState, name: ServiceName) -> ClusterState:
     """Store the clock as the offset with which the successor of an unverified record outranks all unknown ones."""
     replicas = state.replicas[name]
-    if replicas.store_index or not _needs_reservation(state, replicas):
+    if replicas.store_index or not _needs_reservation(state, name):
         return state
-    offset = max(_get_reserved_offset(state), state.wall_s * 1000)
-    state = write_record(state, StoredRecord(OFFSET, permanent=str(offset)))
+    offset = max(_get_reserved_offset(state, name), state.wall_s * 1000)
+    state = write_record(state, StoredRecord(OFFSET, name, permanent=str(offset)))
     return put_replica_set(state, name, replace(replicas, store_index=state.index))
 
 
-def is_reservation_pending(state: ClusterState, replicas: ReplicaSet) -> bool:
-    """Return True until a majority has stored the offset that replaces an unverified record.
+def is_reservation_pending(state: ClusterState, name: ServiceName) -> bool:
+    """Return True until a majority has stored the offset that the next record will be the first to use.
 
     A record with an offset that the majority lacks could reach a single disk, and later outrank the majority's.
     """
-    return _needs_reservation(state, replicas) and not is_record_durable(state, replicas)
+    return _needs_reservation(state, name) and not is_record_durable(state, state.replicas[name])
 
 
-def _needs_reservation(state: ClusterState, replicas: ReplicaSet) -> bool:
-    return not replicas.is_verified and _are_majorities_ordered(state)
+def _needs_reservation(state: ClusterState, name: ServiceName) -> bool:
+    """An offset that no record has used may have come from a single disk, even if the record is verified now."""
+    replicas = state.replicas[name]
+    used = replicas.record.epoch_offset if replicas.record else 0
+    is_due = not replicas.is_verified or _get_reserved_offset(state, name) > used
+    return is_due and _are_majorities_ordered(state)
 
 
 def _are_majorities_ordered(state: ClusterState) -> bool:
@@ -141,8 +151,8 @@ def _are_majorities_ordered(state: ClusterState) -> bool:
     return state.protocol >= MAJORITY_VERSIONS_SINCE and not state.ballot.table.arbiter
 
 
-def _get_reserved_offset(state: ClusterState) -> int:
-    offset = decode_value(get_record(state.store, OFFSET), int) or 0
+def _get_reserved_offset(state: ClusterState, name: ServiceName) -> int:
+    offset = decode_value(get_record(state.store, OFFSET, name), int) or 0
     return offset if state.protocol >= MAJORITY_VERSIONS_SINCE else 0
 
 
