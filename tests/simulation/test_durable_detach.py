@@ -16,7 +16,13 @@ from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.deposed_primaries import list_unfenced_primaries, may_be_deposed
 from standfast.cluster.replicas.replica_set import ReplicaRequest, ReplicaSet
 from standfast.cluster.replicas.replica_state import _list_compared_nodes, update_replica_sets
-from standfast.cluster.replicas.stored_record import is_reservation_pending, put_replica_set, store_record
+from standfast.cluster.replicas.requests import _find_refusal
+from standfast.cluster.replicas.stored_record import (
+    RESERVATION_PENDING,
+    is_reservation_pending,
+    put_replica_set,
+    store_record,
+)
 from standfast.cluster.state import ConfigRequest
 from standfast.cluster.store.durable_store import OFFSET, REPLICATION, get_record, select_kind
 from standfast.conf.instances import make_copy_name
@@ -486,6 +492,19 @@ def test_unverified_record_is_not_replaced_before_a_majority_has_stored_the_offs
     state = put_replica_set(state, CLONE, replace(state.replicas[CLONE], is_verified=True))
     assert is_reservation_pending(state, CLONE)
     assert store_record(state, CLONE, unverified.record).replicas[CLONE].record.epoch_offset == offset
+
+
+@pytest.mark.parametrize("action", [ReplicaAction.FORCE, ReplicaAction.DECLARE])
+def test_no_record_is_written_in_an_epoch_that_only_a_minority_has_stored(action):
+    """Lowered or edited votes let the store accept such an epoch."""
+    state = sample_healthy_pair()
+    assert not is_reservation_pending(state, CLONE)
+    loaded = put_replica_set(state, CLONE, replace(state.replicas[CLONE], version=None))
+    assert update_replica_sets(loaded).replicas[CLONE].version
+    loaded = replace(loaded, kept=(3,))
+    assert update_replica_sets(loaded).replicas[CLONE].version is None
+    change = ChangeReplica(action=action, service=CLONE, node="node2", data_id="1")
+    assert _find_refusal(loaded, change) == RESERVATION_PENDING
 
 
 def test_primary_that_alone_has_every_write_cannot_leave_the_domain():

@@ -9,6 +9,7 @@ from standfast.cluster.replicas.record_changes import begin_term, declare_primar
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaRequest, ReplicaSet
 from standfast.cluster.replicas.stored_record import (
     RESERVATION_PENDING,
+    is_reservation_pending,
     may_write_record,
     put_replica_set,
     store_record,
@@ -59,6 +60,12 @@ def _find_refusal(state: ClusterState, change: ChangeReplica) -> Reason:
         return ReasonCode.IN_MAINTENANCE()
     name, unusable = ServiceName(change.service), ReasonCode.REPLICA_UNUSABLE(node=change.node)
     replicas = state.replicas.get(name)
+    if (
+        replicas is not None
+        and change.action is not ReplicaAction.RESEED
+        and is_reservation_pending(state, name)
+    ):
+        return RESERVATION_PENDING
     if replicas is not None and change.action is ReplicaAction.DECLARE:
         return _find_declaration_refusal(state, CloneView(state, name), change)
     fact = None if replicas is None else replicas.reports.get(change.node)
@@ -75,8 +82,6 @@ def _find_refusal(state: ClusterState, change: ChangeReplica) -> Reason:
         return ReasonCode.REPLICA_MAY_HAVE_PRIMARY()
     if replicas.scores:
         return ReasonCode.REPLICA_FORCE_NEEDLESS(nodes=join_nodes(replicas.scores))
-    if replicas.obstacle == RESERVATION_PENDING:  # a copy can be promoted safely
-        return RESERVATION_PENDING
     if unfenced := list_unfenced_primaries(state, view):
         return ReasonCode.REPLICA_PRIMARY_UNFENCED(node=unfenced[0])
     is_unconfirmed = fact.report.state is ReplicaState.UNCONFIRMED and bool(fact.report.identity)

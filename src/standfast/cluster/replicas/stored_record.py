@@ -131,11 +131,16 @@ def reserve_offset(state: ClusterState, name: ServiceName) -> ClusterState:
 
 
 def is_reservation_pending(state: ClusterState, name: ServiceName) -> bool:
-    """Return True until a majority has stored the offset that the next record will be the first to use.
+    """Return True until a majority has stored both parts of the next record's version: the epoch and the offset.
 
-    A record with an offset that the majority lacks could reach a single disk, and later outrank the majority's.
+    A record with a version that the majority does not know of could reach a single disk, and later outrank theirs.
+    The store itself waits for the epoch only by the present votes, which an operator may have changed.
     """
-    return _needs_reservation(state, name) and not is_record_durable(state, state.replicas[name])
+    replicas = state.replicas[name]
+    is_pending = not is_majority(
+        state, state.kept, replicas.record.electorates if replicas.record else ()
+    ) or (_needs_reservation(state, name) and not is_record_durable(state, replicas))
+    return is_pending and not _may_be_outranked(state, name)
 
 
 def _needs_reservation(state: ClusterState, name: ServiceName) -> bool:
