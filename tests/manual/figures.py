@@ -20,13 +20,14 @@ _TABLES = {
 _HEADLINES = (
     (_FAILOVER, "two nodes:", "A web server after a power loss, with a fence device"),
     (_OPERATIONS, "downtime of a killed web server", "A killed web server, with checks every 10 s"),
+    (_POSTGRESQL, "the primary's node", "PostgreSQL after a power loss, with no fence device"),
+    (_POSTGRESQL, "longest stall", "The longest stall that PostgreSQL survives without a failover"),
     (_POSTGRESQL, "switchover", "A PostgreSQL switchover"),
     (
         "Without a fence device",
         "from a power loss",
         "A virtual IP after a power loss, with no fence device and equal stall tolerance",
     ),
-    (_POSTGRESQL, "the primary's node", "PostgreSQL after a power loss; only Standfast has a fence device"),
     (_ADDRESS, "from a power loss", "A virtual IP after a power loss; only Standfast has a fence device"),
     (_POSTGRESQL, "resident memory", "Memory per node"),
     (_OPERATIONS, "`crm_mon -1`", "Showing the status with `crm_mon -1` or `clustat`"),
