@@ -24,7 +24,15 @@ from standfast.cluster.replicas.stored_record import (
     store_record,
 )
 from standfast.cluster.state import ConfigRequest
-from standfast.cluster.store.durable_store import OFFSET, REPLICATION, get_record, select_kind
+from standfast.cluster.store.durable_store import (
+    OFFSET,
+    REPLICATION,
+    RecordVersion,
+    StoredRecord,
+    get_record,
+    merge_stores,
+    select_kind,
+)
 from standfast.conf.instances import make_copy_name
 from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.devtools.simulation.chronicle import ReplicaPromoted
@@ -485,6 +493,8 @@ def test_unverified_record_is_not_replaced_before_a_majority_has_stored_the_offs
     state = update_replica_sets(state)
     offset = int(get_record(state.store, OFFSET, CLONE).value)
     assert offset == state.wall_s * 1000 > unverified.record.epoch_offset
+    older = StoredRecord(OFFSET, CLONE, RecordVersion(state.epoch + 100), permanent=str(offset - 1))
+    assert get_record(merge_stores([state.store, (older,)]), OFFSET, CLONE).value == str(offset)
     for writers in (1, 2):
         members = [replace(one, store_index=state.index * (one.nodeid <= writers)) for one in state.members]
         is_pending = is_reservation_pending(replace(state, members=tuple(members)), CLONE)
@@ -505,6 +515,8 @@ def test_no_record_is_written_in_an_epoch_that_only_a_minority_has_stored(action
     assert update_replica_sets(loaded).replicas[CLONE].version is None
     change = ChangeReplica(action=action, service=CLONE, node="node2", data_id="1")
     assert _find_refusal(loaded, change) == RESERVATION_PENDING
+    fenced = ReplicaSet(record=replace(state.replicas[CLONE].record, electorates=()), is_verified=True)
+    assert is_reservation_pending(put_replica_set(loaded, CLONE, fenced), CLONE)
 
 
 def test_primary_that_alone_has_every_write_cannot_leave_the_domain():

@@ -26,6 +26,11 @@ def is_majority(state: ClusterState, nodeids: Collection[NodeId], electorates: I
     )
 
 
+def list_electorates(state: ClusterState, replicas: ReplicaSet) -> tuple[Electorate, ...]:
+    """Return the record's electorates, and the votes of the active cluster.conf."""
+    return (*(replicas.record.electorates if replicas.record else ()), _build_electorate(state))
+
+
 def is_quorate_minority(state: ClusterState) -> bool:
     """Return True if the members are quorate only because of an override, which ends with their daemons."""
     return state.ballot.quorate and not is_majority(state, state.ballot.present, [_build_electorate(state)])
@@ -38,7 +43,7 @@ def find_majority_obstacle(state: ClusterState, replicas: ReplicaSet) -> Reason:
     """
     if not (replicas.record and replicas.record.electorates and state.ballot.quorate):
         return NO_REASON
-    electorates = (*replicas.record.electorates, _build_electorate(state))
+    electorates = list_electorates(state, replicas)
     if is_majority(state, state.ballot.present, electorates):
         return NO_REASON
     names = {name for electorate in electorates for name, _ in electorate}

@@ -15,6 +15,7 @@ from standfast.cluster.replicas.electorates import (
     is_majority,
     is_quorate_minority,
     is_record_durable,
+    list_electorates,
     update_electorates,
 )
 from standfast.cluster.replicas.replica_set import ReplicaSet, ReplicationRecord
@@ -31,7 +32,7 @@ from standfast.cluster.store.durable_store import (
     get_record,
     put_record,
 )
-from standfast.cluster.store.store_replication import write_record, write_record_if_changed
+from standfast.cluster.store.store_replication import write_record_if_changed
 from standfast.ids import NodeId, ServiceName
 from standfast.wire.protocol_versions import CLONES_SINCE, MAJORITY_VERSIONS_SINCE
 from standfast.wire.reasons import ReasonCode
@@ -126,7 +127,9 @@ def reserve_offset(state: ClusterState, name: ServiceName) -> ClusterState:
     if replicas.store_index or not _needs_reservation(state, name):
         return state
     offset = max(_get_reserved_offset(state, name), state.wall_s * 1000)
-    state = write_record(state, StoredRecord(OFFSET, name, permanent=str(offset)))
+    # With its value as the version, the highest one wins every merge.
+    store = put_record(state.store, StoredRecord(OFFSET, name, permanent=str(offset)), RecordVersion(offset))
+    state = replace(state, store=store, store_index=state.index)
     return put_replica_set(state, name, replace(replicas, store_index=state.index))
 
 
@@ -137,9 +140,9 @@ def is_reservation_pending(state: ClusterState, name: ServiceName) -> bool:
     The store itself waits for the epoch only by the present votes, which an operator may have changed.
     """
     replicas = state.replicas[name]
-    is_pending = not is_majority(
-        state, state.kept, replicas.record.electorates if replicas.record else ()
-    ) or (_needs_reservation(state, name) and not is_record_durable(state, replicas))
+    is_pending = not is_majority(state, state.kept, list_electorates(state, replicas)) or (
+        _needs_reservation(state, name) and not is_record_durable(state, replicas)
+    )
     return is_pending and not _may_be_outranked(state, name)
 
 
