@@ -14,6 +14,7 @@ from standfast.cluster.forecast.failure_forecast import forecast_node_failure
 from standfast.cluster.replicas.availability import list_irreplaceable_nodes
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.deposed_primaries import list_unfenced_primaries, may_be_deposed
+from standfast.cluster.replicas.electorates import is_record_durable
 from standfast.cluster.replicas.replica_set import ReplicaRequest, ReplicaSet
 from standfast.cluster.replicas.replica_state import _list_compared_nodes, update_replica_sets
 from standfast.cluster.replicas.requests import _find_refusal
@@ -33,6 +34,7 @@ from standfast.cluster.store.durable_store import (
     merge_stores,
     select_kind,
 )
+from standfast.cluster.store.store_replication import is_store_durable
 from standfast.conf.instances import make_copy_name
 from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.devtools.simulation.chronicle import ReplicaPromoted
@@ -517,6 +519,16 @@ def test_no_record_is_written_in_an_epoch_that_only_a_minority_has_stored(action
     assert _find_refusal(loaded, change) == RESERVATION_PENDING
     fenced = ReplicaSet(record=replace(state.replicas[CLONE].record, electorates=()), is_verified=True)
     assert is_reservation_pending(put_replica_set(loaded, CLONE, fenced), CLONE)
+
+
+def test_lowered_votes_do_not_make_the_record_of_a_majority_durable_on_one_disk():
+    state = run_and_sample(build_world((0, Crash(3, LATE)), (10_000, AskVotes(1, "expected", 0, 1, LATE))))
+    fenced = ReplicaSet(record=replace(state.replicas[CLONE].record, electorates=()), store_index=1)
+    assert is_record_durable(state, fenced)
+    members = (state.members[0], replace(state.members[1], store_error="No space left on device"))
+    state = replace(state, members=members)
+    assert is_store_durable(state, 1)
+    assert not is_record_durable(state, fenced)
 
 
 def test_primary_that_alone_has_every_write_cannot_leave_the_domain():

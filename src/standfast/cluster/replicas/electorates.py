@@ -14,6 +14,7 @@ from standfast.cluster.replicas.replica_set import Electorate, ReplicaSet, Repli
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.store_replication import is_store_durable, list_store_writers
 from standfast.ids import NodeId, ServiceName
+from standfast.wire.protocol_versions import MAJORITY_VERSIONS_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
@@ -53,11 +54,19 @@ def find_majority_obstacle(state: ClusterState, replicas: ReplicaSet) -> Reason:
 
 def is_record_durable(state: ClusterState, replicas: ReplicaSet) -> bool:
     """Return True if the last write of the record is on so many disks that every later election finds it."""
+    writers = list_store_writers(state, replicas.store_index)
     if replicas.record and replicas.record.electorates:
-        return is_majority(
-            state, list_store_writers(state, replicas.store_index), replicas.record.electorates
-        )
+        return is_majority(state, writers, replicas.record.electorates)
+    # Changed votes end with the daemons, so a majority must not count by them.
+    is_majority_needed = are_majorities_ordered(state) and not is_quorate_minority(state)
+    if is_majority_needed and not is_majority(state, writers, [_build_electorate(state)]):
+        return False
     return is_store_durable(state, replicas.store_index)
+
+
+def are_majorities_ordered(state: ClusterState) -> bool:
+    """Return True if a majority's epoch and reserved offset outrank the records of all absent nodes."""
+    return state.protocol >= MAJORITY_VERSIONS_SINCE and not state.ballot.table.arbiter
 
 
 def update_electorates(

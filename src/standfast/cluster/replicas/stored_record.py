@@ -11,6 +11,7 @@ from standfast.cluster.entry import Joiner
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.deposed_primaries import update_deposed_nodes
 from standfast.cluster.replicas.electorates import (
+    are_majorities_ordered,
     find_majority_obstacle,
     is_majority,
     is_quorate_minority,
@@ -151,12 +152,7 @@ def _needs_reservation(state: ClusterState, name: ServiceName) -> bool:
     replicas = state.replicas[name]
     used = replicas.record.epoch_offset if replicas.record else 0
     is_due = not replicas.is_verified or _get_reserved_offset(state, name) > used
-    return is_due and _are_majorities_ordered(state)
-
-
-def _are_majorities_ordered(state: ClusterState) -> bool:
-    """Return True if a majority's epoch and reserved offset outrank the records of all absent nodes."""
-    return state.protocol >= MAJORITY_VERSIONS_SINCE and not state.ballot.table.arbiter
+    return is_due and are_majorities_ordered(state)
 
 
 def _get_reserved_offset(state: ClusterState, name: ServiceName) -> int:
@@ -167,7 +163,7 @@ def _get_reserved_offset(state: ClusterState, name: ServiceName) -> int:
 def _may_be_outranked(state: ClusterState, name: ServiceName) -> bool:
     """Return True if only the present clock can outrank the absent nodes, because the members are no majority."""
     is_minority = is_quorate_minority(state) or find_majority_obstacle(state, state.replicas[name])
-    return bool(is_minority) or not _are_majorities_ordered(state)
+    return bool(is_minority) or not are_majorities_ordered(state)
 
 
 def _is_newest_record(state: ClusterState, replicas: ReplicaSet, witnesses: Collection[NodeId]) -> bool:
