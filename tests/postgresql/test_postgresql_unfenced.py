@@ -66,6 +66,18 @@ def test_running_pair_is_converted_and_fails_over_only_while_it_is_synchronous()
         site.await_recovery()
 
 
+def test_primary_behind_a_firewall_is_replaced() -> None:
+    with open_unfenced_lab() as site:
+        site.create_database()
+        site.adopt_database()
+        assert site.await_recovery() == A
+        with faults.drop_packets(site, A, "iifname eth0 tcp dport 5432", "input"):
+            successor = site.await_writes(B, C)
+            site.await_writes(site.address)
+            site.check_rows(successor)
+        assert site.await_recovery() == successor
+
+
 def test_row_is_lost_if_a_reload_counts_as_a_detach() -> None:
     file = SOURCE / "agents/postgresql/standby.py"
     blinded = """
