@@ -112,7 +112,7 @@ def load_record(state: ClusterState, name: ServiceName, joiners: Collection[Join
     is_verified = _is_newest_record(state, replicas, witnesses)
     replicas = replace(replicas, witnesses=tuple(sorted(witnesses)), is_verified=is_verified)
     state = put_replica_set(state, name, replicas)
-    if _needs_reservation(state, name):  # anew, because the joiners may have brought a higher offset
+    if _needs_reservation(state, name):  # again, because the joiners may have brought a higher offset
         state = put_replica_set(state, name, replace(replicas, store_index=0))
     return _mark_unverified_disks(state, name)
 
