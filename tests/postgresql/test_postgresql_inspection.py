@@ -38,6 +38,12 @@ def test_unlogged_data_and_uninspected_databases_are_named(server: Postmaster, t
     assert "the databases template1 were not inspected" in " ".join(found.warnings)
 
 
+def test_server_without_remote_clients_gets_a_warning(server: Postmaster, tmp_path: Path) -> None:
+    found = run_step(InspectPostgresql(str(server.data)), tmp_path).postgresql
+    (warning,) = (text for text in found.warnings if "allows no remote clients" in text)
+    assert warning.endswith("run: standfast service reload SERVICE")
+
+
 def test_only_a_confined_server_gets_the_selinux_warning() -> None:
     assert describe_lost_confinement("system_u:system_r:postgresql_t:s0\0")
     assert not describe_lost_confinement("system_u:system_r:unconfined_service_t:s0\0")

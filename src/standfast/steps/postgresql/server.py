@@ -63,7 +63,8 @@ _FACTS = """select to_jsonb(r) from (select current_setting('config_file') as co
             else 'that needs PostgreSQL 17 or later' end)
         from pg_replication_slots s
         where slot_type = 'logical' and not temporary and (to_jsonb(s)->>'failover' = 'true') is not true
-        union select 'pg_hba.conf allows no remote clients; add a line for their network' where not exists(
+        union select 'pg_hba.conf allows no remote clients; add a line for their network, '
+            || 'and after the adoption run: standfast service reload SERVICE' where not exists(
             select from pg_hba_file_rules where auth_method <> 'reject' and address not in ('127.0.0.1', '::1', 'localhost'))
     ) as warnings) r"""
 # The server looks for a library under its name, and then with the platform's suffix.
