@@ -63,7 +63,7 @@ def compare_configurations(player: Player, conf: Path, other: Cluster, out: Text
         out.write(f"no decision differs with {conf.name}\n")
     span = f"{render_time(player.began_ms)} to {render_time(player.now_ms)}"
     out.write(f"\nCompared: {twin.decisions} decisions about nodes and services, from {span}.\n")
-    out.write("Node and agent behaviour and timing are taken from the recording.\n")
+    out.write("Node and agent behavior and timing are taken from the recording.\n")
     out.writelines(f"- {replace_unprintable(note)}\n" for note in notes)
 
 

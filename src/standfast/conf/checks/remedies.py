@@ -85,7 +85,7 @@ REMEDIES = {
     "I77": "Check this line. If it is correct, report the message as a bug.",
     "I78": "Set exactly one of: the real password, `passwd_file` with an absolute path, or `passwd_script`.",
     "I79": "The old name still works. Rename it when you next edit the file.",
-    "I80": "Do not rely on this setting. docs/reference/cluster-conf.md describes the actual behaviour.",
+    "I80": "Do not rely on this setting. docs/reference/cluster-conf.md describes the actual behavior.",
     "I300": "Enable the lock manager, or remove the setting.",
     "I301": "Correct the setting. To rename a running cluster, use `standfast config apply --full-stop FILE`.",
     "I302": "Remove the attribute. Confirm that an absent node is off with `standfast fence confirm` instead.",

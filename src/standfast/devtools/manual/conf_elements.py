@@ -152,10 +152,14 @@ _COROSYNC_ATTRIBUTES: Mapping[str, Mapping[str, tuple[str, str]]] = {
     "quorumd net": {"votes": ("Determined by the algorithm; omit it", "")},
 }
 
+# A section's own text describes only the settings of its form in the console.
+_SUMMARIES = {"rm": "The services, their resources and failover domains, and the timing of their checks"}
+
 ELEMENTS: Mapping[str, ElementDescription] = {
     **{
         key: ElementDescription(
-            f"{section.about}.", {**section.settings, **_COROSYNC_ATTRIBUTES.get(key, {})}
+            f"{_SUMMARIES.get(key, section.about)}.",
+            {**section.settings, **_COROSYNC_ATTRIBUTES.get(key, {})},
         )
         for section in SECTIONS
         for key in (f"{section.name} {section.model}".strip(),)

@@ -129,7 +129,7 @@ def _render_settings(settings: list[tuple[str, str]]) -> Iterator[str]:
     for path, reason in settings:
         paths[reason].append(path)
     rows = ((format_code_list(names), format_text(reason)) for reason, names in paths.items())
-    yield format_table(("Setting", "Actual behaviour"), rows)
+    yield format_table(("Setting", "Actual behavior"), rows)
 
 
 def _format_parameter(one: Parameter) -> tuple[str, str]:
