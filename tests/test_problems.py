@@ -112,6 +112,14 @@ def test_one_cause_is_one_problem_with_one_remedy(commands, expected):
     assert describe(get_status(play(*commands))) == expected
 
 
+def test_node_is_offline_since_its_loss_however_long_the_fencing_took():
+    scene = play("dies 3", "time 20000")
+    (lost,) = get_status(scene).problems
+    scene.run("fenced 3 ok by=1")
+    (offline,) = get_status(scene).problems
+    assert offline.since_s == lost.since_s <= scene.state.wall_s - 20
+
+
 @pytest.mark.parametrize("commands", [commands for commands, _ in CASES.values()], ids=CASES)
 def test_status_of_an_earlier_release_gives_the_same_answers(commands):
     status = get_status(play(*commands))

@@ -210,7 +210,7 @@ def _assess_node(node: NodeStatus, status: Status) -> Problem | None:
                 state=f"offline, in {mode}" if node.drained else "offline",
                 cause="it was fenced and has not rejoined" if node.was_fenced else node.standby_reason,
                 advice="if it is running, fix its network; otherwise start it" if node.was_fenced else "",
-                since_s=node.membership.fenced_s if node.was_fenced else 0,
+                since_s=(node.membership.lost_s or node.membership.fenced_s) if node.was_fenced else 0,
                 planned=is_planned,
             )
             return _add_start_remedy(problem, node.name)

@@ -21,12 +21,14 @@ from standfast.ledger.incident_text import (
 )
 from standfast.ledger.incidents import Incident
 from standfast.ledger.isolation import cut_rows, get_known_end_ms
+from standfast.ledger.line_fields import get_reason
 from standfast.ledger.report import Report, Step, is_selected
 from standfast.ledger.timeline_rows import build_rows
 from standfast.ledger.unknown_time import FROZEN, MAINTENANCE
 from standfast.messages.instance_names import label_instance, shorten_names
 from standfast.text import format_duration
 from standfast.wire.ledger import LedgerLine
+from standfast.wire.reasons import OWNER_LOST
 
 ATTEMPT_MS_MAX = 5000  # planned work that fails within this time counts as part of the failure
 MOVES_MAX = 8  # of each service, unless the report is limited to one
@@ -93,7 +95,7 @@ def iter_moves(report: Report, lines: Sequence[LedgerLine], chosen: ReportFilter
                 moves[:-MOVES_MAX] = [f"{len(moves) - MOVES_MAX} other moves"]
             has_primary |= is_primary(name)
             yield f"{name}: {first.node}, then {', '.join(moves)}"
-    if has_primary:
+    if has_primary and not any(is_primary(line.subject) and get_reason(line) == OWNER_LOST for line in lines):
         yield _ONE_PRIMARY
 
 

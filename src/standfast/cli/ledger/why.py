@@ -326,9 +326,8 @@ def explain_clone(
     status = known.status and assess_status(known.status)
     clone = next((one for one in (status.clones if status else ()) if one.name == name), None)
     if clone is None:
-        return replace(
-            found, sentence=f"{name} was a clone at {format_local_time(found.at_ms)}", instances=own
-        )
+        sentence = f"the instances of {name} at {format_local_time(found.at_ms)}:"
+        return replace(found, sentence=sentence, instances=own)
     return replace(
         found,
         service=clone,

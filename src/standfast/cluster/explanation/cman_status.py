@@ -105,6 +105,7 @@ def build_cman_node_row(node: Participant, nodeid: NodeId, addresses: Addresses)
         addresses=addresses.get(nodeid, ()),
         fenced_s=0 if fenced is None or state is None else _to_unix_time(state, fenced.at_ms),
         fenced_by="" if fenced is None else _get_fence_agent_name(fenced),
+        lost_s=0 if fenced is None else fenced.heard_s or fenced.since_s,
         unfenced=not there and state is not None and _is_down_and_not_fenced(state, nodeid, fenced),
     )
 

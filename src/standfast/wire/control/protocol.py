@@ -241,6 +241,7 @@ class Membership(Struct, frozen=True, kw_only=True):
     addresses: tuple[str, ...] = ()
     fenced_s: int = 0
     fenced_by: str = ""
+    lost_s: int = 0  # when the absence began that led to that fencing
     unfenced: bool = False  # it failed and has not been fenced since
 
 

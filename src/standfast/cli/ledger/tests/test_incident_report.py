@@ -15,7 +15,7 @@ from standfast.node.daemon import exit_reason
 from standfast.wire.control.protocol import History
 from standfast.wire.ledger import Cause, CauseKind
 from standfast.wire.reason_encoding import encode_reason
-from standfast.wire.reasons import ReasonCode
+from standfast.wire.reasons import OWNER_LOST, ReasonCode
 
 WEB = "service:web"
 CHANGE = (
@@ -100,6 +100,18 @@ def test_node_that_rejoined_before_the_result_arrived_was_fenced(tmp_path: Path)
         (10, "fence.learned", "vapp2", {"text": "agent method pdu", "node": "vapp1"}),
     )
     assert "vapp2 was fenced by vapp1 (method pdu)" in run(keep(tmp_path, lines))[1]
+
+
+@pytest.mark.parametrize("is_fenced", [True, False])
+def test_report_rules_out_two_primaries_only_after_a_fencing(tmp_path: Path, is_fenced: bool) -> None:
+    loss = {"node": "vapp1"} | ({} if is_fenced else {"reason": encode_reason(OWNER_LOST)})
+    lines = told(
+        started(0, "primary:db", "vapp1"),
+        (10, "service.stopped", "primary:db", loss),
+        started(11, "primary:db", "vapp2"),
+    )
+    moves = run(keep(tmp_path, lines), "--summary")[1].partition("Moves")[2]
+    assert ("vapp1, then vapp2" in moves, "promoted each primary only after" in moves) == (True, is_fenced)
 
 
 def test_failure_during_a_change_names_that_change(tmp_path: Path) -> None:
