@@ -1,7 +1,7 @@
 """The table of fence agents: what proves that an agent has fenced a node, and whether `on` may follow.
 
 An agent that is not listed may cut either power or access, because metadata do not always tell them apart.
-Source: fence-agents 4.12.1, and commit 08047403 for the agents that were added later.
+Source: fence-agents 4.12.1 and 4.16.0, and commit 08047403 for the agents that were added later.
 """
 
 from enum import Enum, auto
@@ -29,9 +29,7 @@ class FenceEffect(Struct, frozen=True, kw_only=True):
     proof: OffProof = OffProof.STATUS
     needs_unfencing: bool = False  # the node keeps running, and asks for its access again when it joins
     may_power_on: bool = True  # False if "off" is reported while the node still runs
-    has_checked_cycle: bool = (
-        True  # False if method="cycle" succeeds although the device refuses, or is missing
-    )
+    has_checked_cycle: bool = True  # False if the result of method="cycle" does not show a completed reset
     is_known: bool = True  # False if the agent is not in the table
     # Its status "off" cannot stand for suspended, migrated, or an answer that the agent does not know.
     is_off_final: bool = False
@@ -43,10 +41,10 @@ _FABRIC = FenceEffect(needs_unfencing=True, may_power_on=False)
 _UNCHECKED_CYCLE = FenceEffect(has_checked_cycle=False)
 _FINAL_OFF_AGENTS = """apc bladecenter cyberpower_ssh drac drac5 eaton_snmp hpblade idrac ilo ilo2 ilo3 ilo4 ilo5 imm
 ipmilan ipmilanplus lab lindypdu redfish rsa rsb wti"""
-_RESUMING_AGENTS = """aws azure_arm nutanix_ahv ovm skalar vbox virsh vmrun vmware vmware_rest vmware_soap
+_RESUMING_AGENTS = """aws azure_arm ovm skalar vbox virsh vmrun vmware vmware_rest vmware_soap
 vmware_vcloud"""
 _OTHER_POWER_AGENTS = """aliyun alom amt amt_ws apc_snmp cdu cisco_ucs eaton_ssh ecloud emerson eps epsr2 esxi gce hds_cb
-hetzner_cloud ibm_powervs ibm_vpc ibmblade ibmz ilo_moonshot ilo_mp intelmodular ipdu ironic kubevirt ldom lpar netio
+hetzner_cloud ibm_vpc ibmblade ibmz ilo_moonshot ilo_mp intelmodular ipdu ironic kubevirt ldom lpar netio
 openstack ovh powerman raritan raritan_px3 rcd_serial rhevm shelly_gen2 tripplite_snmp virt vmware_vi vmware_vmrun
 xenapi xvm zvm"""
 
@@ -66,8 +64,10 @@ _EFFECTS = {
     "fence_sbd": FenceEffect(proof=OffProof.SBD_MESSAGE),
     "fence_heuristics_ping": FenceEffect(proof=OffProof.NOTHING),
     **{f"fence_{name}": FenceEffect(may_resume=True) for name in _RESUMING_AGENTS.split()},
-    "fence_pve": FenceEffect(has_checked_cycle=False, may_resume=True),
-    **dict.fromkeys(("fence_docker", "fence_zvmip"), _UNCHECKED_CYCLE),
+    **dict.fromkeys(
+        ("fence_nutanix_ahv", "fence_pve"), FenceEffect(has_checked_cycle=False, may_resume=True)
+    ),
+    **dict.fromkeys(("fence_docker", "fence_ibm_powervs", "fence_zvmip"), _UNCHECKED_CYCLE),
     **dict.fromkeys(
         ("fence_ilo_ssh", "fence_ilo3_ssh", "fence_ilo4_ssh", "fence_ilo5_ssh"), _UNCHECKED_CYCLE
     ),
