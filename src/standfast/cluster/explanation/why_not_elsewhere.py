@@ -146,9 +146,11 @@ def _explain_why_not_moved(
         return AlternativeNode(
             name, f"it is better than {owner}, but another node is better still", could=True
         )
-    return AlternativeNode(
-        name, f"it is as suitable as {owner}, and a running service stays where it is", could=True
+    is_starting = record.state is ServiceState.STARTING
+    rest = (
+        "where the service is already starting" if is_starting else "and a running service stays where it is"
     )
+    return AlternativeNode(name, f"it is as suitable as {owner}, {rest}", could=True)
 
 
 def _explain_delayed_preference(record: ServiceRecord, there: NodeId, context: SchedulerContext) -> str:

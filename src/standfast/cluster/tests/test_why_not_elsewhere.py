@@ -89,3 +89,11 @@ def test_nobody_is_told_to_end_a_new_service_for_which_the_nodes_still_look() ->
     state = replace(state, services=upsert_record(state.services, replace(new, state=ServiceState.DISABLED)))
     said = {place.because for place in explain_other_nodes(state, WEB, state.now_ms)}
     assert said == {"node3 has not yet reported whether it is running there"}
+
+
+def test_starting_service_is_not_called_running() -> None:
+    state = known_after(*TWO)
+    (web,) = (one for one in state.services if one.name == WEB)
+    state = replace(state, services=upsert_record(state.services, replace(web, state=ServiceState.STARTING)))
+    said = {place.because for place in explain_other_nodes(state, WEB, state.now_ms)}
+    assert said == {"it is as suitable as node2, where the service is already starting"}

@@ -1,4 +1,4 @@
-"""Converts typed durations and sizes to the spelling that every release reads in cluster.conf.
+"""Converts typed durations, sizes and flags to the spelling that every release reads in cluster.conf.
 
 The parameters of resource agents are converted by their rules; see `Rule.normalize`.
 """
@@ -7,9 +7,10 @@ from collections.abc import Mapping
 
 from standfast.conf.corosync.stall_tolerance import parse_stall_tolerance_ms
 from standfast.conf.policy_build import CHECK_TIMES, parse_amount
-from standfast.conf.syntax.grammar import SHAPES, TIMER_MS_MAX
+from standfast.conf.service_attributes import SERVICE_ATTRIBUTES
+from standfast.conf.syntax.grammar import FLAG, SHAPES, TIMER_MS_MAX
 from standfast.conf.syntax.service_elements import CLONE, GROUPS
-from standfast.conf.syntax.values import parse_duration_s
+from standfast.conf.syntax.values import is_word_flag, parse_duration_s, read_flag
 from standfast.quantities import convert_to_seconds, parse_duration_ms, parse_size
 
 # The attributes of each element, by what they store.
@@ -33,6 +34,15 @@ _DURATIONS = {
     "healthcheck": CHECK_TIMES,
     **dict.fromkeys(GROUPS, ("restart_expire_time", "failback_delay")),
 }
+_FLAGS = {
+    *(
+        (path.rpartition("/")[2], name)
+        for path, shape in SHAPES.items()
+        for name, one in shape.attributes.items()
+        if one == FLAG
+    ),
+    *((kind, one.name) for kind in GROUPS for one in SERVICE_ATTRIBUTES if one.syntax == FLAG),
+}
 
 
 def normalize_attributes(kind: str, values: Mapping[str, str]) -> dict[str, str]:
@@ -42,6 +52,8 @@ def normalize_attributes(kind: str, values: Mapping[str, str]) -> dict[str, str]
 
 def normalize_attribute(kind: str, name: str, text: str) -> str:
     """Return the stored spelling of one attribute."""
+    if (kind, name) in _FLAGS and is_word_flag(text):
+        return "1" if read_flag(text) else "0"
     if name in _SECONDS.get(kind, ()) or (
         name in _DURATIONS.get(kind, ()) and parse_duration_s(text) is None
     ):

@@ -37,6 +37,10 @@ def file(tmp_path):
             'protocol="tcp" forwarding="gatewaying" persistent="300" check_timeout="3"',
         ),
         ("constraint add web", "Colocate db", "<colocate"),
+        ("constraint add web separate db", "required=no", 'required="0"'),
+        ("constraint domain add near", f"{A} restricted=true", 'restricted="1"'),
+        ("service set web", "autostart=NO description=yes", 'autostart="0" description="yes"'),
+        ("config set", "power_probe=On", 'power_probe="1"'),
     ],
 )
 def test_value_is_converted_and_the_command_can_be_repeated(file, command, typed, stored):
