@@ -161,6 +161,11 @@ def test_standby_streams_before_and_after_the_primary_has_a_new_password(templat
         a.promote()
         a.query("insert into t values (1)")
         b.await_rows("1")
+        # The receiver may have logged in before the promotion, with the old password.
+        a.query(
+            "select pg_terminate_backend(pid, 60000) from pg_stat_replication", "insert into t values (2)"
+        )
+        b.await_rows("1 2")
         assert "a-new-long-password" in (b.work / "pgpass").read_text()
 
 
