@@ -8,14 +8,15 @@ from contextlib import contextmanager
 import pytest
 from tests.manual.pages import read_example
 from tests.processes.agents.ocf_cluster import MARKS, OcfCluster, open_ocf_cluster
+from tests.support.distribution import POSTGRESQL_BINDIR, POSTGRESQL_VERSION
 
 pytestmark = MARKS
 
 EXAMPLE = read_example("postgresql-services")
 ADDRESS = "10.1.4.150"
-DATA, CONFIG = "/var/lib/postgresql/15/main", "/etc/postgresql/15/main"
+DATA, CONFIG = f"/var/lib/postgresql/{POSTGRESQL_VERSION}/main", f"/etc/postgresql/{POSTGRESQL_VERSION}/main"
 CONNINFO = "user=postgres sslmode=disable connect_timeout=15 keepalives_idle=3 keepalives_interval=1 tcp_user_timeout=5000"
-PSQL = f"/usr/lib/postgresql/15/bin/psql -XAtq -d '{CONNINFO}'"
+PSQL = f"{POSTGRESQL_BINDIR}/psql -XAtq -d '{CONNINFO}'"
 
 
 class Database:
@@ -82,18 +83,19 @@ def open_database(
             cluster.run(
                 node,
                 f"rm -rf {DATA} {CONFIG}",
-                "install -d -o postgres /run/postgresql /{etc,var/lib}/postgresql/15",
+                f"install -d -o postgres /run/postgresql /{{etc,var/lib}}/postgresql/{POSTGRESQL_VERSION}",
             )
         cluster.run(
             "node1",
-            "pg_createcluster 15 main --locale C -o max_connections=120 -o shared_buffers=8MB -- -N --wal-segsize=1",
+            f"pg_createcluster {POSTGRESQL_VERSION} main --locale C -o max_connections=120 "
+            "-o shared_buffers=8MB -- -N --wal-segsize=1",
             f"echo 'host all postgres samenet trust' >>{CONFIG}/pg_hba.conf",
         )
         try:
             yield Database(cluster)
         finally:
             for node in cluster.nodes:
-                for log in cluster.lab.place.get_machine_root(node).rglob("postgresql-15-main.log"):
+                for log in cluster.lab.place.get_machine_root(node).rglob("postgresql-*-main.log"):
                     print(
                         node,
                         *[one for one in log.read_text().splitlines() if "waiting for WAL" not in one][-30:],
@@ -151,7 +153,11 @@ def test_two_nodes_survive_switchover_crash_node_loss_and_cold_start() -> None:
 def test_running_server_is_adopted_on_three_nodes_and_fails_over() -> None:
     with open_database("", 3) as database:
         cluster, key = database.cluster, database.cluster.directory / "key"
-        cluster.run("node1", f"ssh-keygen -qt ed25519 -N '' -f {key}", "pg_ctlcluster 15 main start")
+        cluster.run(
+            "node1",
+            f"ssh-keygen -qt ed25519 -N '' -f {key}",
+            f"pg_ctlcluster {POSTGRESQL_VERSION} main start",
+        )
         options = f"IdentityFile {key}\nStrictHostKeyChecking accept-new\nUserKnownHostsFile {key}.hosts"
         cluster.run("node1", f"echo '{options}' >/etc/ssh/ssh_config")
         for node in cluster.nodes[1:]:
@@ -161,7 +167,11 @@ def test_running_server_is_adopted_on_three_nodes_and_fails_over() -> None:
         cluster.wait_for(lambda: cluster.try_run("node1", "standfast wait") is not None, "the cluster")
         adopt = f"standfast adopt postgresql --replicas node2,node3 --address {ADDRESS}"
 
-        cluster.run("node1", f"echo work_mem=5MB >{CONFIG}/conf.d/a.conf", "pg_ctlcluster 15 main reload")
+        cluster.run(
+            "node1",
+            f"echo work_mem=5MB >{CONFIG}/conf.d/a.conf",
+            f"pg_ctlcluster {POSTGRESQL_VERSION} main reload",
+        )
         print(output := cluster.run("node1", f"{adopt} --yes"), flush=True)
         assert "node3: seeding [" in output
         assert database.query("node3", "show work_mem") == "5MB"
@@ -216,7 +226,7 @@ def test_ten_minutes_of_saturating_pgbench_cause_no_failover() -> None:
 
         servers, pgbench = (
             list_servers(),
-            f"env PGUSER=postgres /usr/lib/postgresql/15/bin/pgbench -h {ADDRESS} postgres",
+            f"env PGUSER=postgres {POSTGRESQL_BINDIR}/pgbench -h {ADDRESS} postgres",
         )
         cluster.run("core", f"{pgbench} --initialize")
         # It fails if any client loses its connection.
