@@ -47,15 +47,14 @@ def night() -> Iterator[Night]:
     queue = f'<service name="{QUEUE}"><stubborn name="mule"/></service>'
     with storm_rig(3, service=_WEB, agent=_AGENT, more=queue) as rig:
         since_ms = now_ms()
+        first = rig.owner()
+        for _ in range(DEATHS):  # a crash loop, so the last one moves the service
+            rig.shell(first, f"kill -KILL {rig.web_server(first)}")
+            rig.answers(since_ms=now_ms() + 100)  # the one that has just died may have sent its last answer
         dead, third = rig.others(rig.owner())
         _change_configuration(rig, third)
         _ask(rig, third, "clusvcadm", "-r", SERVICE, "-m", dead)
         rig.answers(dead)
-        for death in range(DEATHS):
-            # A server that dies during its start is missed until the next check, and three such deaths are a crash loop.
-            eventually(partial(_has_started, rig, dead, death), what="the end of the start")
-            rig.shell(dead, f"kill -KILL {rig.web_server(dead)}")
-            rig.answers(since_ms=now_ms() + 100)  # the one that has just died may have sent its last answer
         unable = _fail_to_start(rig)
         _lose_power(rig, dead)
         calm_s = time.time()
@@ -81,12 +80,6 @@ def night() -> Iterator[Night]:
 
 def _ask(rig: Rig, on: str, *words: str) -> None:
     rig.node(on).run(words, timeout_s=60, check=True)
-
-
-def _has_started(rig: Rig, on: str, restarts: int) -> bool:
-    status = rig.status(on)
-    services = (status and status.services) or ()
-    return any((s.name, s.state, s.restarts) == (f"service:{SERVICE}", "started", restarts) for s in services)
 
 
 def _queue(rig: Rig, on: str, state: str) -> str | None:

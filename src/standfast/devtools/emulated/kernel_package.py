@@ -43,6 +43,8 @@ def fetch_kernel(cache: Path, progress: Callable[[str], None]) -> Kernel:
         file = next(Path(made).glob("*.deb"))
         tree = Path(made) / "tree"
         _run("dpkg", "-x", str(file), str(tree), directory=made)
+        if not (tree / "lib").exists():  # since Debian 13
+            (tree / "lib").symlink_to("usr/lib")
         _run("depmod", "--basedir", str(tree), find_kernel(tree).version, directory=made)
         if not (directory / file.stem).exists():
             tree.rename(directory / file.stem)
