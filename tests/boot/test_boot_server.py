@@ -228,7 +228,8 @@ def check_promotion(core) -> None:
 
 
 def test_what_nodes_log_is_kept(core) -> None:
-    entry = "__REALTIME_TIMESTAMP=1797972748000000\n_HOSTNAME=vapp1\nMESSAGE=the last words\n\n"
+    clock = f"__REALTIME_TIMESTAMP=1797972748000000\n__MONOTONIC_TIMESTAMP=1000000\n_BOOT_ID={'1' * 32}\n"
+    entry = f"{clock}_HOSTNAME=vapp1\nMESSAGE=the last words\n\n"
     sent = core.from_client(
         "curl",
         *("-s", "-w", "%{http_code}", "-o", "/dev/null", "--data-binary", "@-"),
