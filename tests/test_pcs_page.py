@@ -6,11 +6,17 @@ from pathlib import Path
 
 import pytest
 from tests.manual.rules import check_command
+from tests.support.distribution import PACKAGE_TARGET
 from tests.support.pacemaker_tools import provide_tools
 
 pytestmark = pytest.mark.system
 
 PAGE = (Path(__file__).parents[1] / "docs/migrate/pcs.md").read_text()
+# The page also has the commands of the other Debian release's pcs and crmsh.
+OF_OTHER_VERSIONS = {
+    "debian12": (set(), {"corosync link", "sbd"}),
+    "debian13": ({"constraint rule"}, {"configure ms", "corosync add-node", "corosync del-node"}),
+}
 
 
 def read_column(number: int, text: str = PAGE) -> set[str]:
@@ -54,11 +60,12 @@ def test_page_lists_exactly_the_commands_of_the_manual(column, read_manual):
     synonyms = {tuple(word.replace("delete", "remove") for word in words) for words in listed}
     assert len(real) > 100
     assert {one for one in real if not any(begins_with(one, words) for words in listed | synonyms)} == set()
-    assert {
-        words
+    absent = {
+        " ".join(words)
         for words in listed
         if not any(begins_with(one, words) or begins_with(words, one) for one in real)
-    } == set()
+    }
+    assert absent == OF_OTHER_VERSIONS[PACKAGE_TARGET][column]
 
 
 def test_standfast_commands_parse_and_have_their_primary_names():

@@ -23,7 +23,7 @@ def run_agent(requests: Path) -> None:
     running = SimpleNamespace(statuses=[SimpleNamespace(code="PowerState/running")])
     machines = SimpleNamespace(
         list=lambda _group: [SimpleNamespace(name="vapp2")],
-        get=lambda *_: SimpleNamespace(instance_view=running),
+        get=lambda *_, **__: SimpleNamespace(instance_view=running),
         begin_power_off=lambda *_, **__: record("power-off"),
         begin_start=lambda *_: record("start"),
     )

@@ -64,6 +64,7 @@ class CrmSimulate:
         self._program = program
         self._environ = {name: value for name, value in environ.items() if not name.startswith("CIB_")}
         self.is_validating = True
+        self._injects_first = False
 
     def simulate(self, cib_xml: bytes, options: Sequence[str]) -> tuple[bytes, bytes]:
         """Return the output and the resulting CIB. Raises PacemakerInputError."""
@@ -90,6 +91,16 @@ class CrmSimulate:
         raise PacemakerInputError(f"crm_simulate failed ({problem}); {advice}", code="pacemaker-compare")
 
     def _run(self, cib_xml: bytes, options: Sequence[str]) -> tuple[bytes, bytes]:
+        """Simulate a transition. Pacemaker 3.0.0 omits it from the XML output of a run that also injects a failure."""
+        if options and self._injects_first:
+            cib_xml, options = self._call(cib_xml, options, "--save-input")[1], ()
+        output, after = self._call(cib_xml, ("--simulate", "--show-scores", *options), "--save-output")
+        if options and b"<revised_cluster_status" not in output:
+            self._injects_first = True
+            return self._run(cib_xml, options)
+        return output, after
+
+    def _call(self, cib_xml: bytes, options: Sequence[str], save_option: str) -> tuple[bytes, bytes]:
         """Use a private directory that even SIGTERM does not leave behind, because the CIB contains passwords."""
         with (
             interrupt_on_termination(),
@@ -97,9 +108,14 @@ class CrmSimulate:
         ):
             before, after = Path(directory, "before.xml"), Path(directory, "after.xml")
             before.write_bytes(cib_xml)
-            command = [self._program, "--simulate", "--show-scores", "--output-as=xml", *options]
             result = run_binary_program(
-                [*command, f"--xml-file={before}", f"--save-output={after}"],
+                [
+                    self._program,
+                    "--output-as=xml",
+                    *options,
+                    f"--xml-file={before}",
+                    f"{save_option}={after}",
+                ],
                 env=self._environ | {"CIB_shadow_dir": directory},
                 timeout_s=SIMULATION_S_MAX,
                 bytes_max=None,
