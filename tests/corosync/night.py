@@ -33,6 +33,7 @@ class Night(Struct, frozen=True, kw_only=True):
 
     rig: Rig
     since_ms: float
+    sick: str  # got the web server from an operator, and lost it through a crash loop
     dead: str  # lost its power while it had the web server and its fence device did not answer; and later once more
     dark: str  # was left alone, without quorum
     hit: str  # its corosync was killed while it had the web server
@@ -47,14 +48,14 @@ def night() -> Iterator[Night]:
     queue = f'<service name="{QUEUE}"><stubborn name="mule"/></service>'
     with storm_rig(3, service=_WEB, agent=_AGENT, more=queue) as rig:
         since_ms = now_ms()
-        first = rig.owner()
-        for _ in range(DEATHS):  # a crash loop, so the last one moves the service
-            rig.shell(first, f"kill -KILL {rig.web_server(first)}")
-            rig.answers(since_ms=now_ms() + 100)  # the one that has just died may have sent its last answer
-        dead, third = rig.others(rig.owner())
+        sick, third = rig.others(rig.owner())
         _change_configuration(rig, third)
-        _ask(rig, third, "clusvcadm", "-r", SERVICE, "-m", dead)
-        rig.answers(dead)
+        _ask(rig, third, "clusvcadm", "-r", SERVICE, "-m", sick)
+        rig.answers(sick)
+        for _ in range(DEATHS):
+            rig.shell(sick, f"kill -KILL {rig.web_server(sick)}")
+            rig.answers(since_ms=now_ms() + 100)  # the one that has just died may have sent its last answer
+        dead = rig.owner()
         unable = _fail_to_start(rig)
         _lose_power(rig, dead)
         calm_s = time.time()
@@ -69,6 +70,7 @@ def night() -> Iterator[Night]:
         yield Night(
             rig=rig,
             since_ms=since_ms,
+            sick=sick,
             dead=dead,
             dark=dark,
             hit=hit,

@@ -57,7 +57,7 @@ QUESTIONS = (
     Question(
         "who moved it, and by which command?",
         lambda n: (n.dead, "report"),
-        lambda n: (f"root asked to move {WEB} to {n.dead}", f"clusvcadm -r {SERVICE} -m {n.dead}"),
+        lambda n: (f"root asked to move {WEB} to {n.sick}", f"clusvcadm -r {SERVICE} -m {n.sick}"),
     ),
     Question(
         "why is it here, and not on the others?",
