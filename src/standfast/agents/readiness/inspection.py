@@ -140,10 +140,11 @@ class Inspection:
 
     def report_error(self, error: OperationError, provider: str = "") -> None:
         """Record the error with which an agent would refuse to start, which includes its remedy."""
+        text = str(error).replace(" on this node", "")  # it is read on other nodes, beside this node's name
         if provider:
-            self.report_unknown(f"before {provider} has started: {error}")
+            self.report_unknown(f"before {provider} has started: {text}")
         else:
-            self.report_fault(str(error))
+            self.report_fault(text)
 
     def report_rejected_config(self, cause: str, remedy: str = "correct it") -> None:
         """Record that the server rejects its configuration, at a start and at a reload."""
