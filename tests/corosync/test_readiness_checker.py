@@ -204,7 +204,7 @@ CASES = (
         "not-ready: .* is not valid: .*",
     ),
     (":", "fs device=/dev/disk0 mountpoint=@ fstype=ext4", "ready"),
-    (":", "fs device=/dev/gone mountpoint=@", "not-ready: device /dev/gone does not exist .*"),
+    (":", "fs device=/dev/gone mountpoint=@", "not-ready: device /dev/gone does not exist; .*"),
     (":", "fs device=/dev/disk0 mountpoint=@ fstype=xfs", "not-ready: /dev/disk0 contains ext4, not xfs"),
     (":", "fs device=/dev/disk3 mountpoint=@", "not-ready: /dev/disk3 is read-only"),
     (
