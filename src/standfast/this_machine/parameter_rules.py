@@ -16,7 +16,12 @@ from standfast.resources.value_rules import (
     make_predicate_check,
     require_for_start,
 )
-from standfast.this_machine.process_settings import parse_limits, parse_signal, parse_variables
+from standfast.this_machine.process_settings import (
+    convert_limit_units,
+    parse_limits,
+    parse_signal,
+    parse_variables,
+)
 from standfast.wire.agent_calls import PACKET_BYTES_MAX
 
 
@@ -95,7 +100,7 @@ _MACHINE_RULES = {
             ),
         ),
         "environment": Rule(ParameterRole.START, _expect_parsable(parse_variables)),
-        "limits": Rule(ParameterRole.START, _expect_parsable(parse_limits)),
+        "limits": Rule(ParameterRole.START, _expect_parsable(parse_limits), normalize=convert_limit_units),
     },
 }
 """The rules that use this machine's signals, limits or time zones, which the pure declarations cannot."""

@@ -9,6 +9,8 @@ import resource
 import shlex
 import signal
 
+from standfast.quantities import parse_size, parse_whole_seconds
+
 Limit = tuple[int, int, int]
 """A resource (RLIMIT_*), its soft limit and its hard limit."""
 
@@ -16,6 +18,10 @@ LIMIT_NAMES = "as core cpu data fsize memlock msgqueue nice nofile nproc rtprio 
 RESERVED_PREFIXES = ("OCF_", "STANDFAST_")  # a stop finds the processes of a resource by such variables
 ENVIRONMENT_BYTES_MAX = 1024 * 1024
 
+_UNIT_PARSERS = {
+    **dict.fromkeys(("as", "core", "data", "fsize", "memlock", "msgqueue", "stack"), parse_size),
+    "cpu": parse_whole_seconds,
+}
 _QUOTED = r"""'([^']*+)'|"((?:[^"\\]|\\.)*+)\""""
 _QUOTED_PART = re.compile(_QUOTED, re.DOTALL)
 _LINE = re.compile(
@@ -53,6 +59,19 @@ def parse_limits(text: str) -> tuple[Limit, ...]:
             raise ValueError(f'"{word}" has a soft limit above its hard limit; write SOFT:HARD')
         limits.append((getattr(resource, f"RLIMIT_{name.upper()}"), soft, hard))
     return tuple(limits)
+
+
+def convert_limit_units(text: str) -> str:
+    """Return limits with their sizes in bytes and their CPU time in seconds. Other values stay unchanged."""
+    words = []
+    for word in text.split():
+        name, equals, value = word.partition("=")
+        if parse := _UNIT_PARSERS.get(name.lower()):
+            value = ":".join(
+                one if (number := parse(one)) is None else str(number) for one in value.split(":")
+            )
+        words.append(name + equals + value)
+    return " ".join(words)
 
 
 def get_limit_sort_key(value: int) -> int:

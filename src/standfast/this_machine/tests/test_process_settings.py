@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from standfast.this_machine.parameter_rules import find_invalid_values
+from standfast.this_machine.parameter_rules import find_invalid_values, normalize_parameters
 from standfast.this_machine.process_settings import (
     parse_environment_file,
     parse_limits,
@@ -32,6 +32,19 @@ def test_limit_sets_both_values_unless_both_are_given() -> None:
         (RLIMIT_NOFILE, 9, 9),
         (RLIMIT_CORE, 0, RLIM_INFINITY),
     )
+
+
+@pytest.mark.parametrize(
+    ("typed", "stored"),
+    [
+        ("AS=1.5G nofile=9 cpu=2min", "AS=1610612736 nofile=9 cpu=120"),
+        ("stack=8m:unlimited", "stack=8388608:unlimited"),
+        ("as=010  nofile=9", "as=010  nofile=9"),
+        ("nofile=1k as=1x", "nofile=1k as=1x"),
+    ],
+)
+def test_typed_limits_are_stored_without_units(typed: str, stored: str) -> None:
+    assert normalize_parameters("process", {"limits": typed}) == {"limits": stored}
 
 
 @pytest.mark.parametrize(
