@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from standfast.cli.ledger.incident_report import ReportFilter
 from standfast.cli.ledger.report_text import TimeFormatter, list_service_totals
-from standfast.conf.instances import get_configured_name, is_copy, is_primary
+from standfast.conf.instances import get_configured_name, is_copy
 from standfast.ids import ServiceName
 from standfast.ledger.incident_text import (
     describe_action,
@@ -21,21 +21,16 @@ from standfast.ledger.incident_text import (
 )
 from standfast.ledger.incidents import Incident
 from standfast.ledger.isolation import cut_rows, get_known_end_ms
-from standfast.ledger.line_fields import get_reason
 from standfast.ledger.report import Report, Step, is_selected
 from standfast.ledger.timeline_rows import build_rows
 from standfast.ledger.unknown_time import FROZEN, MAINTENANCE
 from standfast.messages.instance_names import label_instance, shorten_names
 from standfast.text import format_duration
 from standfast.wire.ledger import LedgerLine
-from standfast.wire.reasons import OWNER_LOST
 
 ATTEMPT_MS_MAX = 5000  # planned work that fails within this time counts as part of the failure
 MOVES_MAX = 8  # of each service, unless the report is limited to one
 _VALUE_CHANGES = ("set ", "delete ", "expect ", "give ")  # other requests replace a state that is evident
-_ONE_PRIMARY = (
-    "the cluster promoted each primary only after the previous one was demoted, fenced or confirmed off"
-)
 
 
 def iter_totals(report: Report, lines: Sequence[LedgerLine], chosen: ReportFilter) -> Iterator[str]:
@@ -75,7 +70,7 @@ def iter_totals(report: Report, lines: Sequence[LedgerLine], chosen: ReportFilte
 
 def iter_moves(report: Report, lines: Sequence[LedgerLine], chosen: ReportFilter) -> Iterator[str]:
     """Yield the nodes on which each service or primary ran, in order, if there were several."""
-    at, has_primary = TimeFormatter(report.since_ms, report.until_ms), False
+    at = TimeFormatter(report.since_ms, report.until_ms)
     starts: dict[str, list[LedgerLine]] = {}
     for line in lines:
         if line.event == "service.started" and line.at_ms <= report.until_ms and not is_copy(line.subject):
@@ -93,10 +88,7 @@ def iter_moves(report: Report, lines: Sequence[LedgerLine], chosen: ReportFilter
             moves = [f"{one.node} at {at(one.at_ms)}" for one in later]
             if len(moves) > MOVES_MAX + 1 and not chosen.service:
                 moves[:-MOVES_MAX] = [f"{len(moves) - MOVES_MAX} other moves"]
-            has_primary |= is_primary(name)
             yield f"{name}: {first.node}, then {', '.join(moves)}"
-    if has_primary and not any(is_primary(line.subject) and get_reason(line) == OWNER_LOST for line in lines):
-        yield _ONE_PRIMARY
 
 
 def list_warnings(report: Report, lines: Sequence[LedgerLine], chosen: ReportFilter) -> list[Step]:

@@ -102,16 +102,16 @@ def test_node_that_rejoined_before_the_result_arrived_was_fenced(tmp_path: Path)
     assert "vapp2 was fenced by vapp1 (method pdu)" in run(keep(tmp_path, lines))[1]
 
 
-@pytest.mark.parametrize("is_fenced", [True, False])
-def test_report_rules_out_two_primaries_only_after_a_fencing(tmp_path: Path, is_fenced: bool) -> None:
-    loss = {"node": "vapp1"} | ({} if is_fenced else {"reason": encode_reason(OWNER_LOST)})
+def test_moves_of_a_primary_state_only_what_the_log_shows(tmp_path: Path) -> None:
+    loss = {"node": "vapp1", "reason": encode_reason(OWNER_LOST)}
     lines = told(
         started(0, "primary:db", "vapp1"),
         (10, "service.stopped", "primary:db", loss),
         started(11, "primary:db", "vapp2"),
     )
     moves = run(keep(tmp_path, lines), "--summary")[1].partition("Moves")[2]
-    assert ("vapp1, then vapp2" in moves, "promoted each primary only after" in moves) == (True, is_fenced)
+    assert "vapp1, then vapp2" in moves
+    assert "fenced" not in moves
 
 
 def test_failure_during_a_change_names_that_change(tmp_path: Path) -> None:
