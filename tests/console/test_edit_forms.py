@@ -56,7 +56,13 @@ STARTING_FILES = {
         "<rm>",
         f'<fencedevices><fencedevice name="bmc" agent="fence_ipmilan" password="{OLD}"/></fencedevices><rm>',
     ),
-    "drbd": EMPTY.replace('<clusternode name="127.0.0.3" nodeid="3"/>', ""),
+    "drbd": EMPTY.replace('<clusternode name="127.0.0.3" nodeid="3"/>', "").replace(
+        "<rm>",
+        '<rm><service name="files-fs"><fs name="files-fs" device="/dev/drbd0" mountpoint="/srv/files"/></service>',
+    ),
+    "postgresql": PREPARED.replace(
+        '<service name="postgresql">', '<service name="postgresql" requires="quorum">'
+    ),
 }
 
 
