@@ -171,8 +171,14 @@ def _check_failover(before: ExploredWorld, step: str, after: ExploredWorld) -> I
     machines = after.machines.values()
     if any(machine.stalled_source for machine in machines):
         return
-    if after.database and any(m.is_quorate for m in machines) and not after.database.is_writable:
-        yield "V2: the database does not accept writes without fencing"
+    awaits_device = after.failed_devices and DB not in list_quorum_services(before.console.disk)
+    if (
+        after.database
+        and not awaits_device
+        and any(m.is_quorate for m in machines)
+        and not after.database.is_writable
+    ):
+        yield "V2: the database does not accept writes after the loss of a node"
     for machine in (machine for machine in machines if machine.is_quorate):
         active = set().union(*(other.active for other in machines if after.are_connected(machine, other)))
         for name in sorted(list_quorum_services(machine.disk)):
