@@ -59,6 +59,8 @@ REGRESSIONS = [
     ("two", "clone", "disable web; node-maintenance-on 2; isolate 1; fence 2"),
     ("two", "replicated", "disk-fails 1; relocate db"),
     ("qdevice", "replicated", "disk-fails 1; crash db; wait"),
+    ("two", "replicated", "cannot-fork 1; standby 1; wait"),
+    ("three", "replicated", "cannot-fork 1; node-stop 1; wait"),
     ("two", "clone", "node-maintenance-on 1; maintenance-on; move-by-hand web 2"),
     ("three", "follower", "disk-fails 1; node-stop 2; node-stop 1"),
     ("two", "quorum-no-device", "isolate 1; resource-move; resource-move; resource-move 2"),

@@ -11,8 +11,10 @@ from standfast.cluster.impairment import (
 )
 from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
+from standfast.cluster.replicas.conditions import find_promotion_blocker
 from standfast.cluster.replicas.promotion_rule import elect_by_record
 from standfast.cluster.replicas.replica_set import ReplicaSet, ReplicationRecord
+from standfast.cluster.replicas.stored_record import put_replica_set
 from standfast.cluster.services.endpoint_recovery import is_interrupted_by_endpoint
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.services.stop_obstacles import list_stopping_dependents
@@ -46,7 +48,7 @@ def _find_blocked_move(state: ClusterState, member: Member) -> Reason:
     """Look for a stop that the member cannot run, of a service that a healthy and ready node would then start."""
     if not (blocked := _list_blocked_moves(state, member)):
         return NO_REASON
-    context = build_scheduler_context(state, state.now_ms)
+    context = build_scheduler_context(_score_successors(state, member), state.now_ms)
     placement = context.placement
     for record in blocked:
         service = placement.services.get(record.name)
@@ -63,6 +65,28 @@ def _find_blocked_move(state: ClusterState, member: Member) -> Reason:
         if _would_start_elsewhere(record, placement) or _blocks_promotion(state, record, context):
             return describe_blocked_move(record.name)
     return NO_REASON
+
+
+def _score_successors(state: ClusterState, member: Member) -> ClusterState:
+    """Score the copies that an election without the member would choose, for each primary whose copy is to stop there.
+
+    The usual scores come from the primary's report, which is dropped as soon as its copy begins to stop.
+    """
+    node = state.name_of(member.nodeid)
+    for name in index_replicated_clones(state.config):
+        replicas, view = state.replicas.get(name), CloneView(state, name)
+        if (
+            replicas
+            and replicas.record
+            and replicas.is_verified
+            and view.owner == node
+            and node not in view.running
+        ):
+            reports = view.select_current_reports(replicas)
+            candidates = elect_by_record(replicas.record, reports, accepts_loss=False).candidates
+            scores = {one: 1 for one in candidates if find_promotion_blocker(reports[one]) is None}
+            state = put_replica_set(state, name, replace(replicas, scores=scores))
+    return state
 
 
 def _list_blocked_moves(state: ClusterState, member: Member) -> list[ServiceRecord]:
