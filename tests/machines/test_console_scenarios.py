@@ -1,4 +1,4 @@
-"""Twenty scenarios with clones, constraints, failures, users and alerts, in Chromium on a three-node corosync lab.
+"""Scenarios with clones, constraints, failures, users and alerts, in Chromium on a three-node corosync lab.
 
 The tests share the lab. Each adds its own services and restores the cluster, so any of them can run alone.
 CONSOLE_LAB and CONSOLE_SCREENSHOTS work as in test_console_tasks.py, but the two files need separate labs.
@@ -576,6 +576,28 @@ def test_t20_edit_duplicate_and_remove_a_service(site: Site, admin: User, work: 
     admin.activate()
     work.await_copies("web", 0)
     assert [work.count_starts(name) for name in ("web", "web2", "other")] == [2, 1, 1]
+
+
+def test_t21_edit_a_resource_from_its_row_and_follow_its_log(admin: User, work: Workloads) -> None:
+    old, new = work.directory / "old.txt", work.directory / "new.txt"
+    old.write_text("from the old file\n")
+    new.write_text("from the new file\n")
+    work.add(f'<service name="echo"><process name="echo" command="/usr/bin/tail -f {old}"/></service>')
+    admin.open(f"{ONE}/services/service:echo")
+    admin.click("[data-key=resources] td.do a")
+    admin.see("dialog [name='a:command']")
+    admin.fill({"a:command": f"/usr/bin/tail -f {new}"})
+    admin.press("Save and review")
+    assert re.fullmatch(r"echo\s.*restart.*", admin.read(PLAN), re.DOTALL)
+    admin.activate()
+    admin.open(f"{ONE}/services/service:echo")
+    admin.see("[data-key=resources]", str(new))
+    admin.follow("Logs")
+    admin.see("#log-lines", "from the new file")
+    with new.open("a") as file:
+        file.write("<b>a later line</b>\n")
+    admin.see("#log-lines", "<b>a later line</b>")
+    admin.save_screenshots("t21 logs")
 
 
 def await_replicas(site: Site) -> str:
