@@ -1,6 +1,6 @@
 namespace: standfast
 name: ha
-version: 0.2.0
+version: 0.3.0
 description: Set up and manage Standfast high-availability clusters
 readme: README.md
 authors: [The Standfast maintainers]
