@@ -2,12 +2,14 @@
 
 Use it for programs that write outside the few directories that `filesystem` isolates. /run and /dev/shm start empty.
 Root of a user namespace cannot mount an overlay on the host's files. In that case the machine gets a copy of the
-readable parts of /etc, empty data directories, and the host's programs and home directories.
+readable parts of /etc, empty data directories, and the host's programs and home directories. Standfast itself stays
+visible wherever it is installed.
 """
 
 import os
 import shutil
 import socket
+import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -18,6 +20,7 @@ from standfast.linux import kernel_calls
 _NOT_A_DISK = tuple(Path(path) for path in ("/proc", "/sys", "/dev", "/run"))
 _OWN = ("/etc", "/var", "/data", "/tftpboot")  # private in an assembled root
 _EMPTY = ("var/cache", "var/lib", "var/log", "var/tmp")
+_INSTALLATION = (Path(__file__).parents[3], Path(sys.prefix))  # the checkout and its virtual environment
 
 
 def enter_private_root(
@@ -93,6 +96,11 @@ def _assemble_root(tree: Path) -> None:
     (tree / "var/tmp").chmod(0o1777)
     for name, aim in (("run", "/run"), ("lock", "/run/lock")):
         (tree / "var" / name).symlink_to(aim)
+    for installation in _INSTALLATION:
+        if any(installation.is_relative_to(private) for private in _OWN):
+            target = tree / installation.relative_to("/")
+            target.mkdir(parents=True, exist_ok=True)
+            kernel_calls.bind_mount(installation, target)
 
 
 def _list_uncopyable(directory: str, names: Sequence[str]) -> list[str]:
