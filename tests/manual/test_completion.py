@@ -23,6 +23,8 @@ OFFERED = {
     "standfast service move ": {"web", "data base", "vm:guest"},
     "standfast service move web ": {"vapp1", "vapp2"},
     "standfast service move -m ": {"vapp1", "vapp2"},
+    "standfast move -m vapp1 w": {"web"},
+    "standfast daemon re": {"restart"},
     "clusvcadm -r w": {"web"},
     "clusvcadm --j": {"--json"},
     "standfast service unf": {"unfreeze"},
@@ -99,7 +101,8 @@ def test_zsh(share, environ) -> None:
     )
     os.close(terminal)
     begin = f"fpath=({share}/zsh/vendor-completions $fpath); autoload -Uz compinit; compinit -D\n"
-    typed = "clusvcadm -r we\t\x01print -r -- 'offered: '\x05\nexit\n"
+    lines = ("clusvcadm -r we", "standfast service move we", "standfast move we")
+    typed = "".join(f"{line}\t\x01print -r -- 'offered: '\x05\n" for line in lines) + "exit\n"
     os.write(controller, (begin + typed).encode())
     seen = b""
     try:
@@ -110,7 +113,8 @@ def test_zsh(share, environ) -> None:
     finally:
         os.close(controller)
         shell.wait(60)
-    assert b"offered: clusvcadm -r web" in seen
+    for line in lines:
+        assert f"offered: {line}b".encode() in seen
 
 
 def test_names_come_from_a_damaged_file_as_far_as_it_goes() -> None:

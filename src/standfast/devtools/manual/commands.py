@@ -20,12 +20,12 @@ def load_command_declarations() -> list[Command]:
     ]
 
 
-def walk_commands(name: str) -> Iterator[str]:
-    """Yield the name of a command and those of its forms and listed subcommands, recursively."""
+def walk_commands(name: str, *, with_hidden: bool = False) -> Iterator[str]:
+    """Yield the name of a command and those of its forms and subcommands, recursively; see `list_subcommands`."""
     yield name
     yield from list_forms(name)
-    for word in list_subcommands(name):
-        yield from walk_commands(f"{name} {word}")
+    for word in list_subcommands(name, with_hidden=with_hidden):
+        yield from walk_commands(f"{name} {word}", with_hidden=with_hidden)
 
 
 def _declare_fence_agent(agent: FenceAgentMetadata) -> Command:

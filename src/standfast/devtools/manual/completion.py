@@ -41,8 +41,11 @@ class CompletionContext(Struct, frozen=True):
 
 
 def render_completion_files(commands: Sequence[Command]) -> Iterator[tuple[str, str]]:
-    """Yield each file's path relative to /usr/share, and its text. bash and fish need one file per program."""
-    names = (name for program in commands for name in walk_commands(program.name))
+    """Yield each file's path relative to /usr/share, and its text. bash and fish need one file per program.
+
+    Former and unlisted commands are not offered, but their arguments are completed.
+    """
+    names = (name for program in commands for name in walk_commands(program.name, with_hidden=True))
     found = [one for name in names if " --" not in name for one in _list_contexts(name)]
     programs = [command.name for command in commands]
     bash = _render_script("bash", _format_bash_case, found, programs)

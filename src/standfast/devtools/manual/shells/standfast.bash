@@ -1,14 +1,14 @@
 # Completion of Standfast's commands in bash. Generated from the command table.
 
-# Look up the completions after the words $1. Sets words, options, values and arguments.
+# Look up the completions after the words $1. Sets words, options, values and arguments, or fails if they are no command.
 _standfast_lookup() {
-  words='' options='' values='' arguments=''
   case $1 in
-@TABLE@  esac
+@TABLE@  *) return 1 ;;
+  esac
 }
 
 _standfast() {
-  local cur words options values arguments line=("${COMP_WORDS[@]}") cword=$COMP_CWORD
+  local cur words='' options='' values='' arguments='' line=("${COMP_WORDS[@]}") cword=$COMP_CWORD
   cur=${COMP_WORDS[COMP_CWORD]}
   if declare -F _get_comp_words_by_ref >/dev/null; then
     _get_comp_words_by_ref -n := -c cur -w line -i cword # so that vm:guest is one word
@@ -23,9 +23,8 @@ _standfast() {
         is_value=yes kind=";$values"
         kind=${kind#*";$word="} kind=${kind%%;*}
       fi
-    elif [[ $count == 0 && " $words " == *" $word "* ]]; then
+    elif ((count == 0)) && _standfast_lookup "$path $word"; then
       path+=" $word"
-      _standfast_lookup "$path"
     else
       ((count++))
     fi

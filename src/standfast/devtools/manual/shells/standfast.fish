@@ -1,9 +1,12 @@
 # Completion of Standfast's commands in fish. Generated from the command table.
 
-# Print the completions after these words, one per line.
+# Print the completions after these words, one per line, or fail if they are no command.
 function __standfast_lookup
   switch "$argv[1]"
-@TABLE@  end
+@TABLE@    case '*'
+      return 1
+  end
+  return 0
 end
 
 function __standfast_complete
@@ -25,7 +28,7 @@ function __standfast_complete
           set kind (string sub -s 2 -- $parts[4])
         end
       end
-    else if test $count = 0; and string match -q -- word\t"$word"\t'*' $known
+    else if test $count = 0; and __standfast_lookup "$path $word" >/dev/null
       set path "$path $word"
       set known (__standfast_lookup $path)
     else

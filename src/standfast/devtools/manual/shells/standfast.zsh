@@ -1,11 +1,11 @@
 #compdef @PROGRAMS@
 # Completion of Standfast's commands in zsh. Generated from the command table.
 
-# Look up the completions after the words $1. Sets known, flags, values and arguments.
+# Look up the completions after the words $1. Sets known, flags, values and arguments, or fails if they are no command.
 _standfast_lookup() {
-  known=() flags=() values='' arguments=''
   case $1 in
-@TABLE@  esac
+@TABLE@  *) return 1 ;;
+  esac
 }
 
 _standfast() {
@@ -21,9 +21,8 @@ _standfast() {
         is_value=yes kind=";$values"
         kind=${kind#*";$word="} kind=${kind%%;*}
       fi
-    elif (( count == 0 )) && [[ -n ${(M)known:#$word(|:*)} ]]; then
+    elif (( count == 0 )) && _standfast_lookup "$path_ $word"; then
       path_+=" $word"
-      _standfast_lookup $path_
     else
       (( count += 1 ))
     fi
