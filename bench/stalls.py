@@ -8,6 +8,7 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+from bench.managers.manager import DERIVED_PINGS
 from tests.corosync.storm_lab import ADDRESS, storm_rig
 
 from standfast.conf.corosync.timers import compute_detection_delay, compute_stall_tolerance_ms
@@ -18,9 +19,9 @@ from standfast.lab.cluster import Lab
 STEP_S = 0.1
 PAUSE_S = 13  # knet is more patient with a link during its first 10 s
 SETTINGS = {
-    "token 3000, consensus 3600 (corosync)": ('<totem token="3000"/>', False),
-    "token 3000, consensus 600": ('<totem token="3000" consensus="600"/>', False),
-    "token 4200, consensus 600": ('<totem token="4200" consensus="600"/>', False),
+    "token 3000, consensus 3600 (corosync)": (f'<totem token="3000">{DERIVED_PINGS}</totem>', False),
+    "token 3000, consensus 600": (f'<totem token="3000" consensus="600">{DERIVED_PINGS}</totem>', False),
+    "token 4200, consensus 600": (f'<totem token="4200" consensus="600">{DERIVED_PINGS}</totem>', False),
     "default, one link": ("", False),
     "default, two links": ("", True),
 }

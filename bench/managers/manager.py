@@ -24,6 +24,8 @@ from standfast.lab.cluster import Lab, LabOptions, Node, build_lab_layout
 INTERVAL_S = 10  # of all checks
 WEB_SCRIPT = "/etc/init.d/web"
 COMMAND_S_MAX = 120.0
+# corosync's default count. If it is set, Standfast keeps the ping timers that corosync derives from the token.
+DERIVED_PINGS = '<interface knet_pong_count="2"/>'
 
 _WEB = """#!/bin/sh
 pid=

@@ -14,7 +14,15 @@ from hashlib import md5
 from pathlib import Path
 
 from bench.managers.constrained import NODES, SITES, Scene
-from bench.managers.manager import INTERVAL_S, WEB_SCRIPT, Command, Site, install_packages, must
+from bench.managers.manager import (
+    DERIVED_PINGS,
+    INTERVAL_S,
+    WEB_SCRIPT,
+    Command,
+    Site,
+    install_packages,
+    must,
+)
 
 from standfast.lab.cluster import Node
 
@@ -64,7 +72,7 @@ class Pacemaker:
     name = "Pacemaker"
     daemon: tuple[str, ...] = ("/bin/sh", "-ec", _START)
     status: Command = ("crm_mon", "-1")
-    totem = '<totem token="3000" token_coefficient="650"/>'  # corosync's defaults
+    totem = f'<totem token="3000" token_coefficient="650">{DERIVED_PINGS}</totem>'  # corosync's defaults
 
     def __init__(self, packages: Path) -> None:
         self._packages = packages
