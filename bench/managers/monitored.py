@@ -56,7 +56,8 @@ class MonitoredStandfast(Standfast):
         service = (
             f'<ip address="{ADDRESS}">{check}</ip>'
             f'<apache name="web" server_root="/etc/web" config_file="httpd.conf">{check}</apache>'
-            f'<endpoint name="front" url="http://{ADDRESS}/" pattern="{PATTERN}" recover="1" recover_after="1"/>'
+            f'<endpoint name="front" url="http://{ADDRESS}/" pattern="{PATTERN}" timeout="5" '
+            'recover="1" recover_after="1"/>'
         )
         power = str(site.folder / "switch.sock")
         text = configuration(site.names, power, fence='action="off"', totem=self.totem, service=service)
