@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 RELEASE = "0.3.0"
-RELEASED = datetime(2027, 1, 4, 11, 31, 32, tzinfo=UTC)  # the time of its commit
+RELEASED = datetime(2027, 1, 4, 11, 37, 32, tzinfo=UTC)  # the time of its commit
 ARCHIVED = "$Format:%ct$"  # seconds since 1970
 ROOT = Path(__file__).parent
 PACKAGED = ("src", "systemd", "pyproject.toml", "version.py")
