@@ -19,6 +19,7 @@ RELEASED = {
     3: Path(__file__).with_name("released_records_3.json"),
     4: Path(__file__).with_name("released_records_4.json"),
     5: Path(__file__).with_name("released_records_5.json"),
+    6: Path(__file__).with_name("released_records_6.json"),
 }
 
 
