@@ -163,10 +163,21 @@ class LeaseNegotiator:
         return seen.at_ms if is_current and plan.needs_majority else None
 
 
-def is_fencing_under_way(node: Participant) -> bool:
-    """Return True if this node knows that it is being fenced, as in a drill."""
+def can_avoid_reset(node: Participant, *, is_busy: bool) -> bool:
+    """Return True if a node whose lease has expired may restart its daemon instead of resetting.
+
+    The restart discards the cluster state, so it is as good as a reset if nothing runs on the node.
+    `is_busy` says whether the daemon knows of a service or lock that may be active there.
+    """
     state = node.session.state
-    return state is not None and is_being_fenced(state.fence, node.session.me.nodeid)
+    is_in_drill = state is not None and is_being_fenced(state.fence, node.session.me.nodeid)
+    return not is_busy and not is_in_drill
+
+
+def explain_unsafe_wait(state: ClusterState, victim: NodeId) -> str:
+    """Return why waiting for the end of a victim's lease would not prove that it has stopped, or ""."""
+    plan = find_plan(state.config, victim)
+    return "" if plan is None or plan.disks else explain_unsafe_lease(state.config)
 
 
 def overlaps_every_quorum(state: ClusterState, nodes: set[NodeId]) -> bool:

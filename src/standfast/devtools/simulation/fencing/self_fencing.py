@@ -8,7 +8,7 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from standfast.cluster.entry import encode
-from standfast.cluster.fencing.fence_lease import LeaseNegotiator, is_fencing_under_way
+from standfast.cluster.fencing.fence_lease import LeaseNegotiator, can_avoid_reset
 from standfast.cluster.participant_events import EntryDelivered, Event, FenceAttemptEnded, WatchdogArmed
 from standfast.cluster.state import MemberStatus
 from standfast.conf.fencing.self_fencing import (
@@ -227,8 +227,8 @@ class SimulatedSelfFencing:
             daemon.port.send(encode(request))
         if state.armed_plans != node.own_work.armed_plans:
             self._world.deliver_event(machine, daemon.incarnation, WatchdogArmed(plans=state.armed_plans))
-        elif rule.is_reset_imminent(state) and not (
-            needs_watchdog(node, node.session.me.inherits) or is_fencing_under_way(node)
+        elif rule.is_reset_imminent(state) and can_avoid_reset(
+            node, is_busy=needs_watchdog(node, node.session.me.inherits)
         ):
             self._record_reset(machine, "daemon restart")
             self.release(machine)

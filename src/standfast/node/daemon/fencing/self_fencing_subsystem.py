@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from standfast.cluster.fencing.fence_lease import LeaseNegotiator, is_fencing_under_way
+from standfast.cluster.fencing.fence_lease import LeaseNegotiator, can_avoid_reset
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import EntryDelivered, Event, WatchdogArmed
 from standfast.conf.fencing.fence_effects import needs_sbd_daemon
@@ -230,4 +230,4 @@ class SelfFencingSubsystem:
     def _can_avoid_reset(self, node: Participant) -> bool:
         """Return True if a daemon restart, which discards the cluster state, is as good as a reset."""
         is_busy = self._keeper.may_run or bool(list_kernel_lockspaces())
-        return not is_busy and self._state.message is None and not is_fencing_under_way(node)
+        return self._state.message is None and can_avoid_reset(node, is_busy=is_busy)
