@@ -5,21 +5,9 @@ from collections.abc import Iterator
 from standfast.conf.checks.findings import Finding, SourcePosition, error
 from standfast.conf.model import Cluster, ResourceElement, ResourceManager, Service, walk_resources
 from standfast.conf.policy_model import Constraint, Relation, ReplicationPolicy
+from standfast.conf.shared_storage import STORAGE_DANGER, describe_storage_danger
 from standfast.ids import ServiceName
 
-# Agents in lower case. An OCF agent is listed without its provider.
-_STORAGE_AGENTS = """
-    bind-mount clusterfs drbd drbd-replica fs iscsi-export iscsi-import lvm netfs nfsclient nfsexport nfsserver
-    postgresql-replica aoetarget clvm controld crypt ctdb evmsd evmsscc exportfs filesystem gcp-pd-move iscsi
-    iscsilogicalunit iscsitarget linuxscsi lustre lvm-activate lvmlockd manageraid mdraid mpathpersist nvmet-namespace
-    nvmet-port nvmet-subsystem o2cb openstack-cinder-volume oraasm raid1 rbd scsi2reservation serveraid sfex sg_persist
-    vdo-vol zfs
-"""
-_GUEST_AGENTS = "vm lxc manageve virtualdomain vmware xen"
-_DANGERS = {
-    **dict.fromkeys(_STORAGE_AGENTS.split(), "is storage, which two nodes could corrupt"),
-    **dict.fromkeys(_GUEST_AGENTS.split(), "is a guest, which would corrupt its disks if it ran twice"),
-}
 _DATABASE_AGENT = "postgresql-replica"
 _USE_FENCING = "use requires=fencing, with a fence device or with: standfast fence watchdog enable"
 
@@ -56,9 +44,10 @@ def describe_overlap_danger(service: Service, rm: ResourceManager) -> str:
     if service.clone and service.clone.primaries and not is_database:
         return "two primaries could accept conflicting writes"
     for element in _walk_with_references(service.element, rm):
-        if is_database and element.type.lower() == _DATABASE_AGENT:
-            continue
-        if danger := _DANGERS.get(element.type.lower().rpartition(".")[2]):
+        # Each node has its own copy of a database, but only a replicated clone keeps the copies consistent.
+        if element.type.lower() == _DATABASE_AGENT and not is_database:
+            return f"its {element.type} resource {STORAGE_DANGER}"
+        if danger := describe_storage_danger(element.type):
             return f"its {element.type} resource {danger}"
     return ""
 

@@ -18,13 +18,9 @@ from standfast.conf.fencing.self_fencing import (
     WATCHDOG_S_MIN,
 )
 from standfast.conf.messaging_build import read_stall_tolerance_ms
+from standfast.conf.shared_storage import describe_storage_danger
 from standfast.conf.syntax.document import Document, Element
 from standfast.conf.syntax.values import read_integer
-
-_STORAGE_ELEMENTS = frozenset(
-    {"fs", "clusterfs", "netfs", "lvm", "vm"}
-    | {f"ocf.heartbeat.{agent}" for agent in ("filesystem", "lvm-activate", "virtualdomain", "xen")}
-)
 
 
 def enable_watchdog_fencing(document: Document, *, accepts_softdog: bool) -> Document:
@@ -32,9 +28,7 @@ def enable_watchdog_fencing(document: Document, *, accepts_softdog: bool) -> Doc
 
     A cluster that may have shared disks requires hardware watchdogs, unless the operator `accepts_softdog`.
     """
-    has_disks = any(
-        found.element.name.lower() in _STORAGE_ELEMENTS for found in iter_descendants(document.root)
-    )
+    has_disks = any(describe_storage_danger(found.element.name) for found in iter_descendants(document.root))
     existing = next(iter(_list_watchdog_devices(document)), None)
     timeout_s = None if existing is None else read_integer(existing.get("watchdog_timeout") or "")
     tolerance_s = (read_stall_tolerance_ms(document.root) or 0) // 1000

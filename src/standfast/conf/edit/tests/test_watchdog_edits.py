@@ -25,6 +25,24 @@ def test_disks_need_a_hardware_watchdog_unless_forced(rm: str, force: bool, driv
 
 
 @pytest.mark.parametrize(
+    ("resource", "driver"),
+    [
+        ("ocf.heartbeat.ZFS", "hardware"),
+        ("ocf.heartbeat.LVM", "hardware"),
+        ("ocf.heartbeat.Raid1", "hardware"),
+        ("iscsi-export", "hardware"),
+        ("ocf.heartbeat.lxc", "hardware"),
+        ("postgresql-replica", "any"),
+        ("ocf.heartbeat.IPaddr2", "any"),
+    ],
+)
+def test_every_kind_of_shared_storage_needs_a_hardware_watchdog(resource: str, driver: str) -> None:
+    rm = f'<rm><service name="db"><{resource} name="data"/></service></rm>'
+    document = parse("cluster.conf", CONF.replace("</cluster>", f"{rm}</cluster>").encode())
+    assert f'driver="{driver}"' in enable_watchdog_fencing(document, accepts_softdog=False).text
+
+
+@pytest.mark.parametrize(
     ("agent", "methods"),
     [
         ("fence_ipmilan", ["old", "watchdog"]),
