@@ -90,7 +90,13 @@ postgresql-replica: stall_timeout;
 service: description failback_delay;
 vm: description failback_delay;
 """
-_ADDITIONS = (_PROTOCOL_1, _PROTOCOL_2, _PROTOCOL_3, _PROTOCOL_4, _PROTOCOL_5)
+_PROTOCOL_6 = """
+endpoint: replication;
+pointer: deadline environment_file get_command interval key_file name port server set_command targets ttl;
+process: reload_signal;
+service: requires;
+"""
+_ADDITIONS = (_PROTOCOL_1, _PROTOCOL_2, _PROTOCOL_3, _PROTOCOL_4, _PROTOCOL_5, _PROTOCOL_6)
 
 
 def list_released_attributes(protocol: int) -> dict[str, set[str]]:
