@@ -92,6 +92,9 @@ COPY_RESULTS_SINCE = 6  # the endpoint results of a copy are void once it has ap
 OUTLET_TRUST_SINCE = (
     6  # distrust belongs to a plug and address, and covers a requester that switched itself off
 )
+DERIVED_LEASE_SINCE = 7  # a watchdog lease can outlast a partial partition (lease_margin="auto")
+LONE_NODE_SINCE = 7  # what only one of two nodes has stored is recorded, and a merge keeps what has started
+DEPARTURE_MARKS_SINCE = 7  # the store marks a node that has given up its votes, until it has rejoined
 
 # What commands and consoles may ask of a node.
 PERMANENT_SINCE = 3  # decisions can be permanent
