@@ -26,6 +26,7 @@ from standfast.wire.watchdog_facts import NEEDS_HARDWARE, SOFTDOG, USE_FENCE_DEV
 
 _HOST_PID_NAMESPACE = "pid:[4026531836]"  # the kernel's PROC_PID_INIT_INO
 _CLASS = "sys/class/watchdog"
+_CHIPSET_DRIVER = "iTCO_wdt"
 
 
 def inspect_watchdog(environ: Mapping[str, str], root: Path = Path("/")) -> WatchdogFacts:
@@ -42,7 +43,7 @@ def inspect_watchdog(environ: Mapping[str, str], root: Path = Path("/")) -> Watc
             problem=f"it is a container or a lab machine, and has no watchdog; {USE_FENCE_DEVICE}"
         )
     present = sorted(f"/dev/{path.name}" for path in root.glob("dev/watchdog*"))
-    device = min(present, key=lambda name: read_driver(name, root) == SOFTDOG, default=str(DEFAULT_DEVICE))
+    device = min(present, key=lambda name: _rank_device(name, root), default=str(DEFAULT_DEVICE))
     driver = read_driver(device, root) if present else find_setting(MODULE_VARIABLE, environ) or SOFTDOG
     modules, problem = root / "lib/modules" / os.uname().release, ""
     if driver == SOFTDOG and (defect := describe_softdog_defect(root)):
@@ -71,6 +72,22 @@ def read_driver(device: str, root: Path = Path("/")) -> str:
     if identity := _read_attribute(device, "identity", root):
         return SOFTDOG if identity == SOFTDOG_IDENTITY else identity
     return SOFTDOG if (root / "sys/module/softdog").exists() else HARDWARE_DRIVER
+
+
+def _rank_device(device: str, root: Path) -> int:
+    """Return a lower number for a more dependable watchdog.
+
+    Every q35 machine of QEMU has a chipset watchdog, so another device was added on purpose. The chipset's resets the
+    machine only after twice its timeout, and never if the host sets ICH9-LPC.noreboot, which a guest cannot read.
+    Source: QEMU's hw/acpi/ich9_tco.c, and the kernel's drivers/watchdog/iTCO_wdt.c.
+    """
+    driver = read_driver(device, root)
+    if driver == SOFTDOG:
+        return 2
+    with suppress(OSError):
+        if driver == _CHIPSET_DRIVER and b" hypervisor" in read_file(root / "proc/cpuinfo"):
+            return 1
+    return 0
 
 
 def _require_watchdog(environ: Mapping[str, str], driver_setting: str) -> WatchdogFacts:

@@ -17,6 +17,9 @@ SOFTDOG = {
     "sys/module/softdog/initstate": "live",
 }
 HARDWARE = {"dev/watchdog1": "", "sys/class/watchdog/watchdog1/identity": "iTCO_wdt\n"}
+CHIPSET = {"dev/watchdog": "", f"{FIRST}/identity": "iTCO_wdt\n"}
+ADDED = {"dev/watchdog1": "", "sys/class/watchdog/watchdog1/identity": "i6300ESB timer\n"}
+GUEST = {"proc/cpuinfo": "flags\t\t: fpu sse2 hypervisor lahf_lm\n"}
 LOADED = "6,1,2,-;softdog: initialized. soft_noboot={} soft_margin=60 sec soft_panic=0 (nowayout=0)\n"
 
 
@@ -35,9 +38,12 @@ def make_root(root: Path, files: dict[str, str], namespace: str = HOST) -> Path:
         (MODULE, "/dev/watchdog", "softdog"),
         (SOFTDOG | {"dev/kmsg": LOADED.format(1) + LOADED.format(0)}, "/dev/watchdog", "softdog"),
         (SOFTDOG | HARDWARE, "/dev/watchdog1", "iTCO_wdt"),
+        (SOFTDOG | HARDWARE | GUEST, "/dev/watchdog1", "iTCO_wdt"),
+        (CHIPSET | ADDED, "/dev/watchdog", "iTCO_wdt"),
+        (CHIPSET | ADDED | GUEST, "/dev/watchdog1", "i6300ESB timer"),
     ],
 )
-def test_hardware_is_preferred_to_softdog(
+def test_most_dependable_watchdog_is_chosen(
     files: dict[str, str], device: str, driver: str, tmp_path: Path
 ) -> None:
     facts = inspect_watchdog({}, make_root(tmp_path, files))
