@@ -31,11 +31,15 @@ class Lease(Struct, frozen=True, kw_only=True):
 
 
 class Enforce(Struct, frozen=True, tag=True, kw_only=True):
-    """The daemon's order to the watcher. Unless it `is_complete`, earlier plans remain in effect too."""
+    """The daemon's order to the watcher. Unless it `is_complete`, earlier plans remain in effect too.
+
+    `is_in_drill` means that another node is testing the watchdog device, and will verify that this node has gone down.
+    """
 
     plans: tuple[SelfFencingPlan, ...] = ()
     is_complete: bool = False
     lease: Lease = Lease()
+    is_in_drill: bool = False
 
 
 class PlanState(Struct, frozen=True, kw_only=True):

@@ -118,6 +118,10 @@ class LabPaths(Struct, frozen=True, kw_only=True):
         """Return the simulated watchdog of the machine with this index."""
         return self.directory / f"watchdog{index}.sock"
 
+    def get_watchdog_defect_marker(self, name: str) -> Path:
+        """Return the file whose existence keeps a machine's simulated watchdog from resetting it."""
+        return self.directory / f"{name}.defective-watchdog"
+
     def cluster_conf(self, name: str) -> Path:
         """Return the host's path to a node's cluster.conf."""
         return self.get_machine_root(name) / "etc/cluster/cluster.conf"

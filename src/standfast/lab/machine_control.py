@@ -119,7 +119,8 @@ class MachineController:
         )
         self._context.tasks.create_task(self._receive_messages(ours, self._booted))
         if layout.watchdogs:
-            watchdog = SimulatedWatchdog(self._reset, self._context.tasks)
+            defect_marker = self._place.get_watchdog_defect_marker(self.name)
+            watchdog = SimulatedWatchdog(self._reset, self._context.tasks, defect_marker)
             self._gone.add_done_callback(lambda _: watchdog.close())
             await watchdog.listen(self._place.get_watchdog_socket(self.machine.index))
 

@@ -1,7 +1,7 @@
 """The simulated watchdog of a lab machine, which node/watchdog.py's `LabWatchdog` connects to.
 
 It runs in the supervisor, so it also resets a frozen machine. Like a kernel device, it starts when it is opened and keeps
-counting when it is closed without being disarmed.
+counting when it is closed without being disarmed. While a marker file exists, it is defective and its expiry has no effect.
 """
 
 import asyncio
@@ -17,11 +17,15 @@ class SimulatedWatchdog:
     """The watchdog for one boot of a machine."""
 
     def __init__(
-        self, fire: Callable[[str, bool], Coroutine[None, None, None]], tasks: asyncio.TaskGroup
+        self,
+        fire: Callable[[str, bool], Coroutine[None, None, None]],
+        tasks: asyncio.TaskGroup,
+        defect_marker: Path,
     ) -> None:
         """`fire` receives the cause, and whether the machine is to boot again."""
         self._fire = fire
         self._tasks = tasks
+        self._defect_marker = defect_marker
         self._timeout_s = TIMEOUT_S
         self._timer: asyncio.TimerHandle | None = None
         self._server: asyncio.Server | None = None
@@ -47,9 +51,11 @@ class SimulatedWatchdog:
                 if command in (RESET, POWER_OFF):
                     self._trigger("it has fenced itself", command == RESET)
                 elif command != MAGIC:
-                    self._timer = asyncio.get_running_loop().call_later(
-                        self._timeout_s, self._trigger, "its watchdog has expired", True
-                    )
+                    self._timer = asyncio.get_running_loop().call_later(self._timeout_s, self._expire)
+
+    def _expire(self) -> None:
+        if not self._defect_marker.exists():
+            self._trigger("its watchdog has expired", True)
 
     def _trigger(self, cause: str, reboots: bool) -> None:
         self.close()

@@ -3,6 +3,10 @@
 It outlives daemon restarts and upgrades, so it imports everything at startup and its messages must stay compatible. Its main
 loop performs no disk I/O. If it dies, the watchdog resets the node.
 
+Other nodes rely on a reset one timeout after the last keepalive, but some devices never cause one. From that moment on, the
+watchdog is *overdue*: the watcher sends no more keepalives, cannot be released, and resets the machine itself. Only a drill
+postpones this fallback, because the drill has to show whether the device works without it.
+
 A watchdog that is opened for a proposed configuration is *provisional* until the watcher arms its first plan. No other node
 can rely on it before that, so the death of the daemon or the watcher disarms it instead.
 """
@@ -38,6 +42,7 @@ MESSAGE_BYTES_MAX = 65536
 CHECK_S = 0.5
 _DAEMON_SILENCE_MS_MIN = 10_000  # longer than the interval of the daemon's keepalives
 _LOG_FLUSH_S = 0.1
+FALLBACK_DELAY_MS = 1_000  # lets a working device reset the machine first; less than the shortest timeout
 
 
 class Keepalive(Struct, frozen=True, tag=True):
@@ -83,12 +88,15 @@ class Watcher:
         self._unpolled: list[FenceDisk] = []  # new disks that have no thread yet
         self._requested_ms = 0
         self._daemon_ms: int | None = read_boottime_ms()
+        self._due_ms = read_boottime_ms() + watchdog.timeout_ms  # when the device must reset the machine
+        self._drill_until_ms = 0
         self._objection = ""
         self._log: SimpleQueue[str] = SimpleQueue()
 
     def run(self) -> NoReturn:
         """Watch until released."""
         threading.Thread(target=self._write_log, daemon=True).start()
+        threading.Thread(target=self._reset_when_overdue, daemon=True).start()
         while True:
             self._check()
             if select.select([self._orders], [], [], CHECK_S)[0]:
@@ -101,9 +109,10 @@ class Watcher:
             self._daemon_ms = None if order.is_last else read_boottime_ms()
         elif isinstance(order, rule.Enforce):
             self._state = rule.apply_order(self._state, order)
+            self._drill_until_ms = read_boottime_ms() + self._state.watchdog_ms if order.is_in_drill else 0
             self._check()
             self._orders.sendto(json.encode(self._state), daemon)
-        elif self._state.message is None:
+        elif self._state.message is None and not self._is_overdue(read_boottime_ms()):
             self._watchdog.disarm()
             try:
                 self._marker.unlink(missing_ok=True)
@@ -120,7 +129,8 @@ class Watcher:
         self._start_polling()
         mailboxes = {disk: monitor.state for disk, monitor in self._monitors.items()}
         self._state = rule.apply_mailboxes(self._state, mailboxes, read_boottime_ms())
-        objection = self._find_objection(read_boottime_ms())
+        checked_ms = read_boottime_ms()
+        objection = self._find_objection(checked_ms)
         if self._is_provisional and self._state.armed_plans:
             self._marker.unlink(missing_ok=True)  # before any answer reports the plan as armed
             self._is_provisional = False
@@ -136,6 +146,21 @@ class Watcher:
                 self._watchdog.reset_machine(power_off=self._state.message.command == OFF)
             elif not objection:
                 self._send_keepalive()
+                # Counting from the check ensures that a stall before the keepalive cannot postpone the reset.
+                self._due_ms = checked_ms + self._state.watchdog_ms
+
+    def _is_overdue(self, now_ms: int) -> bool:
+        """Return True if other nodes may assume by now that the device has reset this machine."""
+        return now_ms >= self._due_ms and not self._is_provisional
+
+    def _reset_when_overdue(self) -> NoReturn:
+        """Reset the machine if the device has not. This has its own thread, because a call to the device can block."""
+        while True:
+            pause(CHECK_S)
+            now_ms = read_boottime_ms() - FALLBACK_DELAY_MS
+            with suppress(OSError, MemoryError):  # the next round tries again
+                if self._is_overdue(now_ms) and now_ms >= self._drill_until_ms:
+                    self._watchdog.reset_machine(power_off=False)
 
     def _start_polling(self) -> None:
         """Start a thread for each new disk. During a shortage, the disk counts as unreadable until a later check."""
@@ -151,6 +176,8 @@ class Watcher:
     def _find_objection(self, now_ms: int) -> str:
         if self._state.message is not None:
             return f"{self._state.message.sender} has fenced it"
+        if self._is_overdue(now_ms):
+            return "its watchdog has expired without resetting it"
         if not rule.may_send_keepalive(self._state, now_ms):
             return "neither fence disks nor other nodes confirm that it is still a member"
         silence_ms = max(_DAEMON_SILENCE_MS_MIN, TIMEOUT_S * 1000 - self._state.watchdog_ms)
