@@ -95,6 +95,10 @@ OUTLET_TRUST_SINCE = (
 DERIVED_LEASE_SINCE = 7  # a watchdog lease can outlast a partial partition (lease_margin="auto")
 LONE_NODE_SINCE = 7  # what only one of two nodes has stored is recorded, and a merge keeps what has started
 DEPARTURE_MARKS_SINCE = 7  # the store marks a node that has given up its votes, until it has rejoined
+WATCHDOG_DRILL_SINCE = 7  # a drill tests the watchdog device without the watcher, and its result is stored
+PROVEN_COPIES_SINCE = 7  # an election distrusts log that only a copy outside the replication record has
+RENAMED_RECORDS_SINCE = 7  # the replication record follows a rename of its service
+PROVISIONAL_FORCE_SINCE = 7  # a forced promotion ends with its command
 
 # What commands and consoles may ask of a node.
 PERMANENT_SINCE = 3  # decisions can be permanent
