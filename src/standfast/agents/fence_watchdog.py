@@ -30,8 +30,7 @@ _LEASE = fence_agent.FenceOption(
 _LEASE_MARGIN = fence_agent.FenceOption(
     "lease_margin",
     "m",
-    "How long a lease outlasts a membership change, 2 to 10 s",
-    content="second",
+    'How long a lease outlasts a membership change: "auto" for the slowest recovery, or 2 to 10 s',
     default="10",
 )
 _DRIVER = fence_agent.FenceOption(

@@ -18,7 +18,8 @@ Command(
     JSON,
     description="In maintenance mode, services keep running but are not monitored, recovered or moved, and no node is "
     'fenced. "standfast node stop" and "standfast node start" then stop and start only corosync and the daemon. '
-    "The mode survives reboots of all nodes.",
+    "The mode survives reboots of all nodes. Watchdog fencing stays active: a node that loses quorum still stops its "
+    "services, and can be reset.",
 )
 
 
@@ -30,16 +31,18 @@ class MaintenanceResult(Struct, frozen=True, kw_only=True):
     differences: tuple[Difference, ...] = ()
     actions: tuple[str, ...] = ()
     wait: WaitOutcome | None = None
+    warnings: tuple[str, ...] = ()
 
 
 @Command("standfast cluster maintenance on")
 def _turn_on(args: Invocation) -> int:
-    context, operation = CommandRun(args).context, EnterMaintenance()
-    changed = operation.plan(context)
+    run, operation = CommandRun(args), EnterMaintenance()
+    changed = operation.plan(run.context)
     if not args.dry_run:
-        operation.execute(context, changed)
+        operation.execute(run.context, changed)
     if args.json:
-        args.print_line(json.encode(MaintenanceResult(changed=changed, dry_run=bool(args.dry_run))).decode())
+        result = MaintenanceResult(changed=changed, dry_run=bool(args.dry_run), warnings=run.result.warnings)
+        args.print_line(json.encode(result).decode())
     elif args.dry_run and changed:
         args.print_line("Dry run: maintenance mode would be turned on")
     else:
@@ -79,6 +82,7 @@ def _turn_off(args: Invocation) -> int:
             differences=plan.differences,
             actions=plan.actions,
             wait=outcome,
+            warnings=run.result.warnings,
         )
         args.print_line(json.encode(result).decode())
     return 0 if outcome is None else outcome.exit_status

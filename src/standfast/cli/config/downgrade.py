@@ -9,6 +9,7 @@ from msgspec import json
 
 from standfast.cli.version import print_versions
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
+from standfast.conf.fencing.self_fencing import uses_derived_lease
 from standfast.conf.load import load
 from standfast.conf.policy_build import describe_policy_use, uses_copy_purposes
 from standfast.conf.syntax.parse import BYTES_MAX
@@ -24,6 +25,7 @@ from standfast.wire.protocol_versions import (
     CANCELLABLE_STOP_SINCE,
     CLONES_SINCE,
     COPY_PURPOSES_SINCE,
+    DERIVED_LEASE_SINCE,
     PACKED_SINCE,
     POWER_PROBE_SINCE,
 )
@@ -95,6 +97,8 @@ def _check_conf_compatibility(path: Path, protocol: int) -> Iterator[str]:
         yield f"{path} uses nosync or noread, which that release would ignore; remove them first"
     if protocol < POWER_PROBE_SINCE and cluster.fence_daemon.power_probe:
         yield "that release does not support the power probe; run: standfast config set power_probe=0"
+    if protocol < DERIVED_LEASE_SINCE and uses_derived_lease(cluster):
+        yield "that release does not support lease_margin=auto; run: standfast fence device set DEVICE lease_margin=10"
     if (
         protocol < PACKED_SINCE
         and len(json.encode((data.decode(errors="replace"), cluster))) > FIRST_CONFIG_BYTES_MAX

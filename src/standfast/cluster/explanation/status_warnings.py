@@ -12,6 +12,7 @@ from standfast.cluster.explanation.fencing_limit_status import list_fencing_limi
 from standfast.cluster.explanation.service_cause import convert_reason_to_cause
 from standfast.cluster.explanation.service_reason import describe_handover_wait
 from standfast.cluster.explanation.victim_text import describe_unstopped_services
+from standfast.cluster.explanation.watchdog_status import list_watchdog_warnings
 from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
 from standfast.cluster.fencing.offline_nodes import find_pending_victim
 from standfast.cluster.health_entries import Remark
@@ -108,6 +109,7 @@ def list_status_warnings(session: Session, time_s: int) -> tuple[StatusWarning, 
         *list_fencing_limit_problems(state),
         *_list_conflict_warnings(state.config),
         *_list_suspended_guest_warnings(state),
+        *list_watchdog_warnings(state),
         *_list_dropped_update_warnings(state),
         # Without quorum, no report reaches the state, so these would outlast their causes.
         *(() if session.quorate is False else _list_store_and_peer_warnings(state, session.me.nodeid)),

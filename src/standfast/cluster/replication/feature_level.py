@@ -30,7 +30,7 @@ from standfast.cluster.store.durable_store import (
     get_record,
     select_kind,
 )
-from standfast.conf.fencing.self_fencing import uses_self_fencing
+from standfast.conf.fencing.self_fencing import uses_derived_lease, uses_self_fencing
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
 from standfast.conf.policy_build import describe_policy_use, uses_copy_purposes
@@ -50,6 +50,7 @@ from standfast.wire.protocol_versions import (
     CONFIRMED_STOP_SINCE,
     COPY_PURPOSES_SINCE,
     DECLARATION_SINCE,
+    DERIVED_LEASE_SINCE,
     ENDPOINTS_SINCE,
     EXCLUSION_SINCE,
     FAILBACK_DELAY_SINCE,
@@ -143,6 +144,8 @@ def _list_running_features(state: ClusterState) -> Iterator[Requirement]:
 def _list_config_features(config: Cluster) -> Iterator[Requirement]:
     if uses_self_fencing(config):
         yield Requirement(STORAGE_SINCE, "cluster.conf uses fence_disk or a watchdog lease")
+    if uses_derived_lease(config):
+        yield Requirement(DERIVED_LEASE_SINCE, "cluster.conf sets lease_margin=auto")
     if config.fence_daemon.power_probe:
         yield Requirement(POWER_PROBE_SINCE, "cluster.conf sets power_probe")
     if index_endpoints(config):

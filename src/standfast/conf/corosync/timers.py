@@ -23,6 +23,9 @@ TUNED_ONE_LINK_TOKEN_MS = 2_300
 TUNED_LINKS_TOKEN_MS = 2_450
 TUNED_COEFFICIENT_MS = 500
 ONE_LINK_TIMEOUT_TOKENS = 2.5  # the only link is not given up before its node
+# A node that a partial partition excludes; docs/dev/decisions/partial-partitions.md. Watchdog leases derive from these.
+WITHDRAWAL_CHECKS = 3  # consecutive checks that must find it excluded
+WITHDRAWAL_CHECK_MS_MAX = 5_000  # they are one token timeout apart, but not more than this
 
 
 class PingTimers(Struct, frozen=True, kw_only=True):
@@ -122,6 +125,18 @@ def compute_view_delay(cluster: Cluster, detection: DetectionDelay | None = None
     if disk is None:
         return delay
     return DetectionDelay(delay.ms, max(delay.unsure_ms, disk.timeout_ms + disk.interval_ms - delay.ms))
+
+
+def compute_withdrawal_ms(cluster: Cluster) -> int:
+    """Return the longest time from the failure of the link between two of several nodes until one of them withdraws.
+
+    Its checks begin to count once it has lost its membership, and knet has given up every link to the other node.
+    """
+    cluster = tune_timers(cluster)
+    token_ms, detection = compute_effective_token_ms(cluster), compute_detection_delay(cluster)
+    link_down_ms = max(compute_ping_timers(token_ms, link).timeout_ms for link in list_link_settings(cluster))
+    checks_ms = WITHDRAWAL_CHECKS * min(token_ms, WITHDRAWAL_CHECK_MS_MAX)
+    return max(detection.ms + detection.unsure_ms, link_down_ms) + checks_ms
 
 
 def compute_stall_tolerance_ms(cluster: Cluster) -> int:

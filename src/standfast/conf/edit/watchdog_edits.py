@@ -12,8 +12,8 @@ from standfast.conf.edit.named_edits import list_nodes
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, WATCHDOG, agent_name
 from standfast.conf.fencing.self_fencing import (
     ANY_DRIVER,
+    DERIVED_MARGIN,
     HARDWARE_DRIVER,
-    LEASE_MARGIN_S_MAX,
     WATCHDOG_S_MAX,
     WATCHDOG_S_MIN,
 )
@@ -23,7 +23,9 @@ from standfast.conf.syntax.document import Document, Element
 from standfast.conf.syntax.values import read_integer
 
 
-def enable_watchdog_fencing(document: Document, *, accepts_softdog: bool) -> Document:
+def enable_watchdog_fencing(
+    document: Document, *, accepts_softdog: bool, lease_margin: str = DERIVED_MARGIN
+) -> Document:
     """Give every node a watchdog lease as its last fence method, or before manual fencing. Existing settings are kept.
 
     A cluster that may have shared disks requires hardware watchdogs, unless the operator `accepts_softdog`.
@@ -35,8 +37,7 @@ def enable_watchdog_fencing(document: Document, *, accepts_softdog: bool) -> Doc
     timeout_s = timeout_s or min(max(WATCHDOG_S_MIN, tolerance_s + 1), WATCHDOG_S_MAX)
     defaults = {
         **({"watchdog_timeout": str(timeout_s)} if timeout_s > WATCHDOG_S_MIN else {}),
-        # A stall that the watchdog tolerates must not cost a survivor its lease during a failover.
-        "lease_margin": str(min(timeout_s - 1, LEASE_MARGIN_S_MAX)),
+        "lease_margin": lease_margin,
         "driver": HARDWARE_DRIVER if has_disks else ANY_DRIVER,
     }
     settings = {key: value for key, value in defaults.items() if existing is None or not existing.get(key)}

@@ -1,7 +1,9 @@
 """Settings and timeouts of self-fencing: fence_disk, and fence_watchdog with lease="1".
 
-All timeouts follow from cluster.conf alone, so that a victim and the node that fences it agree on them. See
-docs/dev/decisions/self-fencing.md.
+All timeouts follow from cluster.conf alone, so that a victim and the node that fences it agree on them. The formulas are
+therefore part of the cluster protocol: if a victim computed a longer lease than the node that waits for it, a service could
+run twice. A longer lease needs a setting that earlier releases do not accept, as lease_margin="auto" is.
+See docs/dev/decisions/self-fencing.md.
 """
 
 import re
@@ -12,7 +14,7 @@ from msgspec.structs import replace
 
 from standfast.checksums import compute_checksum
 from standfast.conf.checks.findings import Finding, error, warning
-from standfast.conf.corosync.timers import compute_detection_delay, forbid_tuning
+from standfast.conf.corosync.timers import compute_detection_delay, compute_withdrawal_ms, forbid_tuning
 from standfast.conf.fencing.fence_agent_quirks import WATCHDOG
 from standfast.conf.messaging import Algorithm
 from standfast.conf.messaging_build import list_fence_device_elements
@@ -29,6 +31,7 @@ MARGIN_MS = 1_000  # for clock rates and for the reset itself
 RENEWAL_MS = 2_000  # age at which a lease is renewed
 WAIT_S_MAX = 540  # below the limit for one run of a fence agent
 LEASE_MARGIN_S_MIN, LEASE_MARGIN_S_MAX = 2, 10  # releases without `lease_margin` assume the maximum
+DERIVED_MARGIN = "auto"  # the `lease_margin` with which a lease outlasts the slowest recovery
 ANY_DRIVER, HARDWARE_DRIVER = "any", "hardware"  # the values of `driver`
 _DAEMON_RESTART_MS = 10_000
 _WITNESS_TIMEOUT_MS = 10_000  # corosync-qdevice's default
@@ -108,6 +111,11 @@ def is_fenced_by_watchdog(cluster: Cluster, nodeid: int) -> bool:
     return any(step.agent == WATCHDOG or is_self_fencing(step) for step in steps)
 
 
+def uses_watchdogs(cluster: Cluster) -> bool:
+    """Return True if any node is fenced through its watchdog, with or without a lease."""
+    return any(is_fenced_by_watchdog(cluster, node.nodeid) for node in cluster.nodes)
+
+
 def find_plan(cluster: Cluster, nodeid: int) -> SelfFencingPlan | None:
     """Return the plan of a node in a valid configuration, or None if it has no self-fencing device."""
     step = _find_step(cluster, nodeid)
@@ -118,8 +126,35 @@ def compute_full_wait_s(cluster: Cluster, nodeid: int) -> int:
     """Return how long to wait for a self-fencing node of any release, whose lease may have just begun."""
     step = _find_step(cluster, nodeid)
     assert step is not None
-    released = tuple(pair for pair in step.arguments if pair[0] != "lease_margin")
-    return _build_plan(cluster, replace(step, arguments=released)).wait_s
+    if not _has_derived_margin(step):
+        step = _set_margin(step, str(LEASE_MARGIN_S_MAX))
+    return _build_plan(cluster, step).wait_s
+
+
+def uses_derived_lease(cluster: Cluster) -> bool:
+    """Return True if any node has a watchdog lease with lease_margin="auto"."""
+    return any(_has_derived_margin(step) for node in cluster.nodes for step in _list_steps(node))
+
+
+class ShortLease(Struct, frozen=True):
+    """A fence device whose lease can expire on a healthy node while the cluster recovers from another node's fault."""
+
+    device: str
+    lease_ms: int
+    needed_ms: int
+
+
+def find_short_lease(cluster: Cluster) -> ShortLease | None:
+    """Return the first watchdog device whose lease is shorter than the one that lease_margin="auto" would give."""
+    for node in cluster.nodes:
+        step = _find_step(cluster, node.nodeid)
+        if step is None or step.agent != WATCHDOG:
+            continue
+        lease_ms = _build_plan(cluster, step).lease_ms
+        needed_ms = _build_plan(cluster, _set_margin(step, DERIVED_MARGIN)).lease_ms
+        if lease_ms < needed_ms:
+            return ShortLease(step.device, lease_ms, needed_ms)
+    return None
 
 
 def estimate_wait_ms(cluster: Cluster, nodeid: int) -> int:
@@ -213,20 +248,39 @@ def _build_plan(cluster: Cluster, step: FenceStep) -> SelfFencingPlan:
         return SelfFencingPlan(disks=disks, watchdog_ms=watchdog_ms)
     # The survivors' lease must outlast a membership change, which includes the quorum device's decision. corosync-qdevice
     # gives up its vote after two heartbeats of 0.8 timeouts, at least 1 s each. Source: qdevice-net-echo-request-timer.c.
-    device, detection = cluster.messaging.device, compute_detection_delay(forbid_tuning(cluster))
+    untuned = forbid_tuning(cluster)
+    device, detection = cluster.messaging.device, compute_detection_delay(untuned)
     witness_ms = 0 if device is None else max(1250, device.timeout_ms or _WITNESS_TIMEOUT_MS)
     decision_ms, lag_ms = 3 * witness_ms, witness_ms * 16 // 10
     if (disk := cluster.messaging.disk) is not None:
         decision_ms, lag_ms = disk.sync_timeout_ms, disk.vote_timeout_ms
-    margin_s = read_integer(given.get("lease_margin", str(LEASE_MARGIN_S_MAX)))
+    detection_ms = detection.ms + detection.unsure_ms
+    recovery_ms = max(detection_ms + max(_read_margin_ms(step), decision_ms), _DAEMON_RESTART_MS)
+    if _has_derived_margin(step) and len(cluster.nodes) > 2:
+        # If two nodes lose only the link between them, no lease is granted until one of them has withdrawn and the
+        # others have formed a membership without it.
+        recovery_ms = max(recovery_ms, compute_withdrawal_ms(untuned) + detection_ms + decision_ms)
+    return SelfFencingPlan(watchdog_ms=watchdog_ms, lease_ms=RENEWAL_MS + recovery_ms, witness_lag_ms=lag_ms)
+
+
+def _read_margin_ms(step: FenceStep) -> int:
+    """Return the least time by which a lease outlasts the detection of a failed node."""
+    text = dict(step.arguments).get("lease_margin", str(LEASE_MARGIN_S_MAX))
+    margin_s = LEASE_MARGIN_S_MAX if text == DERIVED_MARGIN else read_integer(text)
     if margin_s is None or not LEASE_MARGIN_S_MIN <= margin_s <= LEASE_MARGIN_S_MAX:
-        raise ValueError(f"lease_margin must be {LEASE_MARGIN_S_MIN} to {LEASE_MARGIN_S_MAX} seconds")
-    change_ms = detection.ms + detection.unsure_ms + max(margin_s * 1000, decision_ms)
-    return SelfFencingPlan(
-        watchdog_ms=watchdog_ms,
-        lease_ms=RENEWAL_MS + max(change_ms, _DAEMON_RESTART_MS),
-        witness_lag_ms=lag_ms,
-    )
+        raise ValueError(
+            f"lease_margin must be {DERIVED_MARGIN}, or {LEASE_MARGIN_S_MIN} to {LEASE_MARGIN_S_MAX} seconds"
+        )
+    return margin_s * 1000
+
+
+def _has_derived_margin(step: FenceStep) -> bool:
+    is_lease = step.agent == WATCHDOG and is_self_fencing(step)
+    return is_lease and dict(step.arguments).get("lease_margin") == DERIVED_MARGIN
+
+
+def _set_margin(step: FenceStep, margin: str) -> FenceStep:
+    return replace(step, arguments=tuple((dict(step.arguments) | {"lease_margin": margin}).items()))
 
 
 def _read_watchdog_ms(arguments: Arguments) -> int:

@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Callable, Collection, Iterator, Sequence
 
 from standfast.conf.corosync.ports import list_link_ports
+from standfast.conf.corosync.timers import WITHDRAWAL_CHECK_MS_MAX, WITHDRAWAL_CHECKS
 from standfast.conf.model import Cluster
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.engine.corosync.corosync_library import CorosyncError
@@ -24,8 +25,6 @@ _NO_THREAD = (RuntimeError, MemoryError)
 
 Link = tuple[NodeId, int]
 """A corosync link, as the peer's node id and the link number."""
-POLL_S_MAX = 5.0  # longest polling interval while the cluster has a problem
-CONFIRMATIONS_MIN = 3  # consecutive polls, one token timeout apart, that must find this node excluded
 CALL_S_MAX = 5.0
 
 
@@ -64,7 +63,7 @@ class PeerReachabilityMonitor:
         """Poll the links until cancelled; corosync has no event for link state changes."""
         while True:
             self.warning = await self._poll_links() if self._has_trouble() else None
-            pause_s = min(POLL_S_MAX, self._token_ms() / 1000)
+            pause_s = min(WITHDRAWAL_CHECK_MS_MAX, self._token_ms()) / 1000
             await asyncio.sleep(compute_aligned_delay_s(pause_s))
 
     async def _poll_links(self) -> WarningFields | None:
@@ -117,7 +116,7 @@ class PeerReachabilityMonitor:
                 return  # inconclusive: a daemon that cannot join the ring keeps restarting
             partition = find_partial_partition(cluster, self._nodeid, answers.peer_confs, unreachable)
         self._excluded_polls = 0 if partition is None else self._excluded_polls + 1
-        if partition is not None and self._excluded_polls == CONFIRMATIONS_MIN:
+        if partition is not None and self._excluded_polls == WITHDRAWAL_CHECKS:
             self._withdraw(partition.description)
 
 

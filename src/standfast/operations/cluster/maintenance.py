@@ -10,6 +10,7 @@ from standfast.operations.daemon_client import describe_unexpected_response, ext
 from standfast.operations.operation import Context
 from standfast.text import replace_unprintable
 from standfast.wire.control.maintenance import (
+    WATCHDOG_CAVEAT,
     ChangeMaintenance,
     MaintenanceAction,
     MaintenancePlan,
@@ -18,6 +19,7 @@ from standfast.wire.control.maintenance import (
 from standfast.wire.control.protocol import Acknowledged, Answer, Failure, GetStatus, Status
 from standfast.wire.legacy.warnings import decode_fields
 from standfast.wire.remedy_names import rename_commands
+from standfast.wire.storage import StorageKind
 
 STATUS_S_MAX = 30.0
 BUSY_S_MAX = 60.0  # how long to wait for operations in progress
@@ -29,8 +31,11 @@ class EnterMaintenance(Struct, frozen=True):
     """Turn maintenance mode on."""
 
     def plan(self, context: Context) -> bool:
-        """Return True if the mode is off."""
-        return fetch_status(context).maintenance is None
+        """Return True if the mode is off. Warn if the nodes reset themselves, which the mode does not prevent."""
+        status = fetch_status(context)
+        if any(item.kind == StorageKind.WATCHDOG for report in status.storage for item in report.items):
+            context.reporter.warn(WATCHDOG_CAVEAT.text)
+        return status.maintenance is None
 
     def execute(self, context: Context, plan: bool) -> bool:
         """Turn the mode on, or take it over from an unfinished change. Return True if it was off."""

@@ -4,6 +4,7 @@ Either is one configuration update. Each daemon arms its watchdog while it stage
 """
 
 from collections.abc import Iterator
+from functools import partial
 
 from msgspec import Struct
 
@@ -24,6 +25,7 @@ from standfast.operations.cluster.quorum_device import ChangeQuorumDevice
 from standfast.operations.cluster.shell_transport import ShellTransport
 from standfast.operations.config.change import ChangeConfig
 from standfast.operations.config.documents import CONF_NAME
+from standfast.wire.protocol_versions import DERIVED_LEASE_SINCE
 from standfast.wire.watchdog_facts import NEEDS_HARDWARE, SOFTDOG, USE_FENCE_DEVICE
 
 _WITNESS_TIMEOUT_MS_MIN = 3_000
@@ -43,16 +45,23 @@ class EnableWatchdog(Struct, frozen=True, kw_only=True):
         facts: preflight.Facts = {}
         if self.witness and self._make_witness_change().plan(context).changed:
             facts = preflight.inspect_nodes(context, [node.name for node in _load(document.text).nodes])
-        plan = self.plan_for(context, document, facts)
+        margin = _choose_lease_margin(context)
+        plan = self.plan_for(context, document, facts, margin)
         if not facts:
-            ChangeConfig(edit=self._edit).plan(context)
+            ChangeConfig(edit=partial(self._edit, margin)).plan(context)
         return plan
 
-    def plan_for(self, context: ClusterContext, document: Document, facts: preflight.Facts) -> ClusterPlan:
+    def plan_for(
+        self,
+        context: ClusterContext,
+        document: Document,
+        facts: preflight.Facts,
+        margin: str = self_fencing.DERIVED_MARGIN,
+    ) -> ClusterPlan:
         """Return the plan for a configuration and the machines in `facts`, without asking a daemon."""
         witnessed = self._add_witness(document)
         _require_safe_lease(_load(witnessed.text))
-        change = ChangeConfig(edit=lambda _: self._edit(witnessed)).validate(context, document)
+        change = ChangeConfig(edit=lambda _: self._edit(margin, witnessed)).validate(context, document)
         cluster = _load(change.text)
         nodeid = cluster.nodes[0].nodeid
         failover_ms = compute_view_delay(cluster).ms + self_fencing.estimate_wait_ms(cluster, nodeid)
@@ -85,12 +94,12 @@ class EnableWatchdog(Struct, frozen=True, kw_only=True):
         if self.witness:
             operation = self._make_witness_change()
             operation.execute(context, operation.plan(context))
-        context.coordinator.submit(self._edit)
+        context.coordinator.submit(partial(self._edit, _choose_lease_margin(context)))
         _report_drivers(context)
         return ClusterResult(plan.summary)
 
-    def _edit(self, document: Document) -> Document:
-        return enable_watchdog_fencing(document, accepts_softdog=self.accepts_softdog)
+    def _edit(self, margin: str, document: Document) -> Document:
+        return enable_watchdog_fencing(document, accepts_softdog=self.accepts_softdog, lease_margin=margin)
 
     def _make_witness_change(self) -> ChangeQuorumDevice:
         return ChangeQuorumDevice(edit=self._add_witness, ssh=self.ssh)
@@ -145,6 +154,13 @@ def list_watchdog_problems(facts: preflight.Facts, *, needs_hardware: bool = Fal
             yield f"{node}: another program uses {watchdog.device}; turn off its use by systemd, sbd or Patroni"
         elif needs_hardware and watchdog.driver == SOFTDOG:
             yield f"{node}: {NEEDS_HARDWARE}"
+
+
+def _choose_lease_margin(context: ClusterContext) -> str:
+    """Return the `lease_margin` of the longest lease that all members support."""
+    if 0 < fetch_status(context).protocol < DERIVED_LEASE_SINCE:
+        return str(self_fencing.LEASE_MARGIN_S_MAX)
+    return self_fencing.DERIVED_MARGIN
 
 
 def _require_safe_lease(cluster: Cluster) -> None:

@@ -4,10 +4,17 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from standfast.wire.health import WarningFields
+
 NOT_FENCED = "it is not fenced during maintenance"  # in an earlier release, identifies an absent node
 MAINTENANCE_NOTE = (
     "maintenance mode: services are not monitored or recovered, and no node is fenced; "
     "end it with: standfast cluster maintenance off"
+)
+WATCHDOG_CAVEAT = WarningFields(
+    "watchdog fencing stays active in maintenance mode: a node that loses quorum stops its services and can be "
+    "reset, and nothing restarts them",
+    "for work on the network, first run outside this mode: standfast fence watchdog disable",
 )
 
 
