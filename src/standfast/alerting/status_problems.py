@@ -21,6 +21,7 @@ from standfast.alerting.problem_builder import (
 )
 from standfast.alerting.resource_problems import find_resource_problems
 from standfast.alerting.service_problems import find_service_problems, merge_fencing_limits
+from standfast.messages.overrides import LOWERED_VOTES
 from standfast.wire.acknowledgements import (
     mark_acknowledged,
 )
@@ -48,6 +49,7 @@ from standfast.wire.storage_overview import describe_locks
 
 TEXT_CHARS_MAX = 1000
 
+_VOTE_OVERRIDE_KEY = f"{ProblemKind.OVERRIDE}:{LOWERED_VOTES}"
 _SHARED_SUBJECTS: dict[str, str] = {Check.CONFIG_STORAGE: RAM_ONLY, Check.QUORUM_DEVICE: "quorum device"}
 
 
@@ -91,6 +93,7 @@ def complete_status(status: Status, reported: Iterable[Problem], fencing: FenceR
         for warning in node.warning_fields
         if status.quorate  # otherwise they are part of that problem
     )
+    found = _restrict_node_starts(found)
     problems = sort_problems_by_severity(merge_equal_problems(merge_fencing_limits(found)))
     marked = mark_acknowledged(make_keys_unique(problems), status.attributes, status.time_s)
     return replace(status, problems=tuple(sorted(marked, key=_rank_problem)))
@@ -119,6 +122,18 @@ def describe_node_state(node: NodeStatus, *, quorate: bool) -> str:
     if node.manager:
         return "member"
     return "joining" if quorate else "no quorum"
+
+
+def _restrict_node_starts(found: list[Problem]) -> list[Problem]:
+    """Return the problems without the plain advice to start an offline node whose votes are overridden."""
+    kept_off = {name for problem in found if problem.key == _VOTE_OVERRIDE_KEY for name in problem.subjects}
+    advice = "its votes are overridden, so start it only when it can reach this cluster"
+    return [
+        replace(problem, advice=advice)
+        if problem.kind == ProblemKind.NODE_OFFLINE and problem.node in kept_off
+        else problem
+        for problem in found
+    ]
 
 
 def _rank_problem(problem: Problem) -> tuple[Severity, bool]:

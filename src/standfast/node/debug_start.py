@@ -2,7 +2,7 @@
 
 import io
 import logging
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from msgspec import json
@@ -13,12 +13,14 @@ from standfast.conf.syntax.element_names import format_resource_type
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
 from standfast.linux.control_client import send_daemon_request
+from standfast.messages.overrides import DEBUG_START_PREFIX, describe_forced_start
 from standfast.node import rg_test
 from standfast.node.files.debug_lock import hold_debug_lock
 from standfast.node.files.log import EventFormatter, configure_logging
 from standfast.node.offline.start_guard import find_active_config
 from standfast.node.startstop.daemon_call import STATUS_S_MAX, describe_call_failure
 from standfast.text import replace_unprintable
+from standfast.wire.attributes import AttributeKind, NodeAttribute, SetAttribute
 from standfast.wire.control import protocol as control
 from standfast.wire.operations import Code, Operation
 from standfast.wire.paths import PREFIX_VARIABLE, Paths, paths_under
@@ -52,7 +54,8 @@ def _run_agents(args: Invocation) -> int:
     logging.getLogger().setLevel(logging.INFO)
     captured = io.StringIO()
     out = captured if args.json else args.out
-    tracker = _DebugTracker(args, paths, ServiceName(f"{kind.lower()}:{name}"))
+    service = ServiceName(f"{kind.lower()}:{name}")
+    tracker = _DebugTracker(args, paths, service)
     is_start = operation == "start" and not args.dry_run
     if not (args.dry_run or args.force):
         tracker.stop_instance(is_local=False)
@@ -69,11 +72,18 @@ def _run_agents(args: Invocation) -> int:
     if operation == "stop" and not (args.dry_run or status or tracker.stop_instance(is_local=True)):
         status = rg_test.FAILED
     has_run = status in (0, rg_test.FAILED)
+    is_untracked = has_run and is_start and args.force and not tracker.is_announced
+    if is_untracked:
+        tracker.mark_untracked()
+    elif operation == "stop" and not (args.dry_run or status):
+        tracker.unmark_untracked()
     if args.json:
         args.print_line(
             json.encode({"changed": has_run, "ok": not status, "output": captured.getvalue()}).decode()
         )
-    if has_run and is_start:
+    if is_untracked:
+        args.print_note(describe_forced_start(service).ending)
+    elif has_run and is_start:
         advice = (
             "to stop it, run" if tracker.is_announced else "before you enable the service, run on this node"
         )
@@ -105,6 +115,7 @@ class _DebugTracker:
         self._args = args
         self._paths = paths
         self._service = service
+        self._mark_name = DEBUG_START_PREFIX + service
 
     def announce_start(self, locks: ExitStack) -> str:
         """Have the cluster record the start, and add the service's lock to `locks`. Return a refusal, or ""."""
@@ -153,6 +164,23 @@ class _DebugTracker:
         if answer.text:
             self._args.print_error(answer.text)
         return answer.code is Code.SUCCESS
+
+    def mark_untracked(self) -> None:
+        """Have the status repeat that the service may be running here, although the cluster has not recorded it."""
+        if status := rg_test.fetch_status_if_running(self._paths):
+            self._write_mark(status, "1")
+
+    def unmark_untracked(self) -> None:
+        """Undo `mark_untracked`. Without quorum, the status does not show a mark that is still to be replicated."""
+        status = rg_test.fetch_status_if_running(self._paths)
+        if status and (not status.quorate or any(mark.name == self._mark_name for mark in status.attributes)):
+            self._write_mark(status, None)
+
+    def _write_mark(self, status: control.Status, value: str | None) -> None:
+        """Set or delete the mark. A daemon without quorum answers with a failure, but replicates it later."""
+        mark = NodeAttribute(_get_local_name(status), self._mark_name, value, AttributeKind.PRIVATE)
+        with suppress(UnreachableError):
+            self._ask(SetAttribute(mark), STATUS_S_MAX)
 
     def _find_instance(self, status: control.Status) -> control.ServiceStatus | None:
         """Return the status of this node's copy if the service is a clone, and otherwise that of the service."""

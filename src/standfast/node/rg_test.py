@@ -19,6 +19,7 @@ from standfast.errors import UnreachableError
 from standfast.linux.command_wrapper import run_cli_main
 from standfast.linux.programs import FULL_PATH
 from standfast.messages.instance_names import shorten_names
+from standfast.messages.overrides import describe_forced_start
 from standfast.node.agents.installed_agents import (
     InstalledAgents,
     add_ocf_agents,
@@ -117,15 +118,13 @@ def main(
         configurations = tuple(
             _load_configuration(file, data, agents, err, is_brief=is_brief) for file, data in files
         )
-        if (
-            arguments[0] == "test"
-            and len(arguments) > 2
-            and arguments[2] in guarded
-            and "--force" not in argv
-        ):
-            _refuse_duplicate_start(
-                arguments[2:], configurations[0], agents, environ, "" if is_brief else f"{PROGRAM}: "
-            )
+        if arguments[0] == "test" and len(arguments) > 2 and arguments[2] in guarded:
+            prefix = "" if is_brief else f"{PROGRAM}: "
+            if "--force" not in argv:
+                _refuse_duplicate_start(arguments[2:], configurations[0], agents, environ, prefix)
+            elif arguments[2] == "start":
+                override = describe_forced_start(":".join(arguments[3:5]))
+                err.write(f"{prefix}{override.warning}\n")
         if refusal := announce():
             err.write(f"{refusal}\n")
             return 1

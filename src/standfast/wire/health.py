@@ -34,6 +34,7 @@ class Check(StrEnum):
     COROSYNC_SETTINGS = "corosync-settings"
     CONFIG_DRIFT = "config-drift"
     CONFIG_STORAGE = "config-storage"
+    CONFIG_PENDING = "config-pending"
     DNS = "dns"
     NAMES = "names"
     PROGRAMS = "programs"
@@ -233,6 +234,7 @@ class ProblemKind(StrEnum):
     STORAGE = "storage"
     LINK = "link"
     ROLLOUT = "rollout"
+    OVERRIDE = "override"  # a safeguard is set aside, and the operator must ensure what it did
     WARNING = "warning"
 
 

@@ -136,7 +136,7 @@ def test_m04_crash_after_a_removal_blocks() -> None:
         cluster.start(cluster.conf())
         first, second, third = cluster.nodes
         text = "the others will need 2 votes for quorum, and have 2\n"
-        assert cman(third, "-w", "-t", "30", "leave", "remove") == (0, text, "")
+        assert cman(third, "-w", "-t", "30", "leave", "remove")[:2] == (0, text)
         assert cman(third, "status") == GONE
         eventually(lambda: state(first).get("Expected votes") == "2")
         no_power(cluster)

@@ -9,7 +9,9 @@ from standfast.command_line.declaration import JSON, Argument, Command, Invocati
 from standfast.conf.checks.findings import render_finding
 from standfast.conf.checks.remedies import REMEDIES
 from standfast.conf.load import LoadedConfig
+from standfast.messages.configured_overrides import list_new_overrides
 from standfast.operations.config.archive import read_file_or_local_conf
+from standfast.text import replace_unprintable
 from standfast.this_machine.facts import load_with_machine_facts
 from standfast.this_machine.node_settings import find_node_name
 from standfast.this_machine.required_programs import check_configured_programs
@@ -64,6 +66,9 @@ def main(args: Invocation) -> int:
         args.out.write(json.encode(build_finding_rows(loaded)).decode() + "\n")
     else:
         args.out.write(render_findings_and_verdict(loaded))
+    # An override is a choice, not a finding, so it changes neither the output nor the exit status.
+    for override in list_new_overrides(None, loaded.cluster):
+        args.err.write(f"{name}: note: {replace_unprintable(override.text)}\n")
     return choose_exit_status(loaded)
 
 

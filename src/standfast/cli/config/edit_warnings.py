@@ -8,6 +8,7 @@ from standfast.conf.edit.element_paths import find_element
 from standfast.conf.load import load
 from standfast.conf.redact import redact_document
 from standfast.conf.syntax.document import Document, walk
+from standfast.messages.configured_overrides import list_new_overrides
 
 LIKELY_MISTAKE_CODES = frozenset({"I52", "I58", "I60", "I70", "I79", "I80", "I81", "I82"})
 """Codes for unknown or ineffective settings. Other warnings may be resolved by the next edit."""
@@ -16,16 +17,18 @@ LIKELY_MISTAKE_CODES = frozenset({"I52", "I58", "I60", "I70", "I79", "I80", "I81
 def list_edit_warnings(
     path: str, before: Document, after: str, see: Callable[[bytes], MachineFacts], *, all_codes: bool = False
 ) -> Iterator[str]:
-    """Yield a line for each likely mistake that the edit introduced; with `all_codes`, for every new warning."""
+    """Yield a line for each likely mistake or override that the edit introduced; with `all_codes`, for all warnings."""
     data = after.encode()
     now = load(path, data).document
     # Reading fence agent metadata is slow, so do it only if the fencing has changed.
     machine = see(data if now and _collect_fence_attributes(now) - _collect_fence_attributes(before) else b"")
-    earlier = load(path, before.text.encode(), machine=machine).findings
-    new, _ = split_new_findings(load(path, data, machine=machine).findings, earlier)
+    earlier, edited = load(path, before.text.encode(), machine=machine), load(path, data, machine=machine)
+    new, _ = split_new_findings(edited.findings, earlier.findings)
     for finding in new:
         if finding.code in LIKELY_MISTAKE_CODES or (all_codes and finding.level is Level.WARNING):
             yield f"{render_finding(path, finding)}\n"
+    for override in list_new_overrides(earlier.cluster, edited.cluster):
+        yield f"{path}: note: {override.text}\n"
 
 
 def list_removed_attributes(before: Document, after: Document, path: Sequence[str]) -> list[str]:

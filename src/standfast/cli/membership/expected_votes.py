@@ -5,6 +5,7 @@ from msgspec import json, to_builtins
 from standfast.cli.services.operation_runner import CHANGE_NOTHING, run_operation
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation
 from standfast.errors import StandfastError
+from standfast.messages.overrides import describe_vote_override
 from standfast.operations.membership import OverrideExpectedVotes, VotesPlan
 
 _WARNING = (
@@ -25,7 +26,8 @@ def _parse_votes(text: str) -> int:
     CHANGE_NOTHING,
     YES,
     JSON,
-    description=f"{_WARNING} Use it only after you have verified that the absent nodes are off.\n\n"
+    description=f"{_WARNING} Use it only after you have verified that the absent nodes are off. "
+    "The command and the status then say what you must ensure until they have rejoined.\n\n"
     "The cluster refuses a value with which the members would have no quorum; a dry run does not predict that.",
 )
 def _override_votes(args: Invocation) -> int:
@@ -41,6 +43,8 @@ def _override_votes(args: Invocation) -> int:
 
 
 def _show_votes(args: Invocation, plan: VotesPlan) -> int:
+    if args.dry_run and plan.absent and plan.new < plan.old:  # after a real change, the daemon says this
+        args.print_error(describe_vote_override(plan.absent).text)
     if args.json:
         args.print_line(json.encode({"changed": plan.old != plan.new} | to_builtins(plan)).decode())
     else:

@@ -13,6 +13,7 @@ from standfast.cli.rhcs.cman_options import Options
 from standfast.cli.rhcs.cman_text import VERSION
 from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.control_client import make_protocol_error
+from standfast.messages.overrides import describe_permanent_leave
 from standfast.operations.membership import override_expected_votes, set_debug_mask
 from standfast.wire.control.config import Updated, UpdateRejected
 from standfast.wire.control.protocol import (
@@ -47,13 +48,15 @@ def set_expected_votes(options: Options, daemon: DaemonClient, err: TextIO) -> i
     return 0
 
 
-def set_votes(options: Options, daemon: DaemonClient) -> int:
+def set_votes(options: Options, daemon: DaemonClient, err: TextIO) -> int:
     """Run `cman_tool votes` and return its exit status."""
     if "v" not in options.numbers:
         raise StopError(f"{PROGRAM}: votes not given (-v)")
     name = options.names[0] if options.names else None
     try:
-        daemon.ask(SetNodeVotes(votes=options.numbers["v"], nodename=name))
+        for answer in daemon.stream_answers(SetNodeVotes(votes=options.numbers["v"], nodename=name), None):
+            if isinstance(answer, Progress):
+                err.write(f"{PROGRAM}: {answer.text}\n")
     except StandfastError as error:
         if error.code == "node-unknown":
             raise StopError(
@@ -156,13 +159,15 @@ def set_debug(options: Options, daemon: DaemonClient) -> int:
     return 0
 
 
-def leave_cluster(options: Options, daemon: DaemonClient, out: TextIO) -> int:
+def leave_cluster(options: Options, daemon: DaemonClient, out: TextIO, err: TextIO) -> int:
     """Run `cman_tool leave`. Return once the cluster releases this node or, with -w, once the daemon has exited."""
     limit_s = float(options.numbers["t"]) if options.numbers.get("t") else None
     deadline = None if limit_s is None else daemon.clock() + limit_s
     call = LeaveCluster(remove=options.remove, unless_busy=not options.force)
     try:
-        for answer in daemon.stream_answers(call, limit_s):
+        for number, answer in enumerate(daemon.stream_answers(call, limit_s)):
+            if options.remove and number == 0:  # a refusal has raised an error
+                err.write(f"{PROGRAM}: {describe_permanent_leave().text}\n")
             if not isinstance(answer, Progress):
                 break
             if options.remove:

@@ -56,10 +56,10 @@ def _run_operation(options: Options, daemon: DaemonClient, out: TextIO, err: Tex
         "wait": lambda: wait_for_cluster(options, daemon),
         "version": lambda: show_or_update_config_version(options, daemon, conf, out, err),
         "join": lambda: join_cluster(options, daemon, conf, err),
-        "leave": lambda: cman_change.leave_cluster(options, daemon, out),
+        "leave": lambda: cman_change.leave_cluster(options, daemon, out, err),
         "kill": lambda: cman_change.kill_nodes(options, daemon, err),
         "expected": lambda: cman_change.set_expected_votes(options, daemon, err),
-        "votes": lambda: cman_change.set_votes(options, daemon),
+        "votes": lambda: cman_change.set_votes(options, daemon, err),
         "debug": lambda: cman_change.set_debug(options, daemon),
     }
     return operations[options.operation]()

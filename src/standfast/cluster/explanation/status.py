@@ -16,6 +16,7 @@ from standfast.cluster.explanation.cman_status import (
 )
 from standfast.cluster.explanation.fence_status import build_fence_report
 from standfast.cluster.explanation.full_stop_status import describe_full_stop
+from standfast.cluster.explanation.override_status import list_override_problems
 from standfast.cluster.explanation.promotion_status import list_promotion_problems, list_unchecked_clones
 from standfast.cluster.explanation.readiness_status import list_readiness_problems, list_service_readiness
 from standfast.cluster.explanation.replica_status import list_replica_statuses, list_replica_warnings
@@ -188,6 +189,7 @@ def build_cluster_status(
             *not_ready,
             *unpromotable,
             *list_unchecked_clones(config),
+            *list_override_problems(node),
         ),
         build_fence_report(node, (), time_s),
     )

@@ -5,6 +5,7 @@ from standfast.cluster.explanation.cman_status import (
     describe_qdevice_expected_votes,
 )
 from standfast.cluster.explanation.full_stop_status import describe_full_stop
+from standfast.cluster.explanation.override_status import find_vote_override
 from standfast.cluster.maintenance.local_mode import get_maintenance
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.state import (
@@ -198,13 +199,13 @@ class MembershipHandler:
                 )
 
         def settle(outcome: Outcome) -> None:
-            present = compute_current_votes(self._context.get_participant()).total
-            if (
-                isinstance(call, control.SetExpectedVotes)
-                and outcome.code is Code.SUCCESS
-                and call.votes <= present
-            ):
-                self._context.daemon.stop_waiting_for_absent_nodes()
+            if outcome.code is Code.SUCCESS and not isinstance(call, control.KillNode):
+                node = self._context.get_participant()
+                ballot = compute_current_votes(node)
+                if isinstance(call, control.SetExpectedVotes) and call.votes <= ballot.total:
+                    self._context.daemon.stop_waiting_for_absent_nodes()
+                if override := find_vote_override(node.session.config, ballot):
+                    reply(control.Progress(override.text))
             reply(build_membership_answer(outcome))
 
         self._context.requests.submit(request, settle)

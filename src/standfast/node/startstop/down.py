@@ -21,6 +21,7 @@ from standfast.linux.file_replacement import remove_file
 from standfast.linux.process_table import describe_process
 from standfast.linux.systemd import COROSYNC_UNIT, DAEMON_UNIT, DEVICE_UNIT, find_systemd
 from standfast.linux.waiting import pause
+from standfast.messages.overrides import describe_permanent_leave
 from standfast.node.agents.running_agents import kill_services, list_ancestor_service_pids
 from standfast.node.corosync.corosync_conf import is_generated_conf
 from standfast.node.corosync.corosync_process import CONF
@@ -93,6 +94,8 @@ def main(args: Invocation) -> int:
         # A shutdown of the machine runs this as `down`, and cannot be refused.
         if not (args.has_former_name or args.force or args.after_leave or args.if_leaving):
             check_local_departure(args)
+        if args.remove:
+            args.print_error(describe_permanent_leave().text)
         steps.reporter.report_title("Stopping services" if args.services_only else "Stopping cluster")
         stop = _NodeStopSequence(args, paths, boot_id, steps)
         if args.services_only:

@@ -4,7 +4,7 @@ An edit of version N is proposed as version N + 1, which the cluster accepts onl
 a race repeats its edit on the winner's version, so that neither change is lost.
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from random import uniform
 from time import monotonic
@@ -22,10 +22,12 @@ from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.versions import check_editable, set_config_version
 from standfast.conf.fencing.fence_devices import needs_fence_methods
-from standfast.conf.load import load_document
+from standfast.conf.load import LoadedConfig, load_document
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import parse
 from standfast.linux.waiting import pause
+from standfast.messages.configured_overrides import list_new_overrides
+from standfast.messages.overrides import Override
 from standfast.operations.config.active import read_config
 from standfast.operations.config.approval import is_plan_covered
 from standfast.operations.config.documents import (
@@ -146,9 +148,10 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
         if has_same_content(old, edited):
             return ConfigChange(base=old.text, text=old.text, old=version, new=version)
         new = set_config_version(edited, version + 1)
+        new_findings, overrides = _review_edit(context, old, new, checks_programs=self.file is None)
         findings = {
             render_finding(self.source, one) if self.source else f"{one.text} [{one.code}]": one
-            for one in _list_new_findings(context, old, new, checks_programs=self.file is None)
+            for one in new_findings
         }
         # The first service that requires fencing gets a warning about missing devices, as in a new cluster.
         refused = set(self.refused_codes) - (set() if needs_fence_methods(old.root) else {"I41"})
@@ -171,7 +174,7 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
             new=version + 1,
             diff=render_redacted_diff(old, new),
             changes=diff_configurations(old, new),
-            warnings=tuple(findings),
+            warnings=(*findings, *(override.text for override in overrides)),
             brief_warnings=briefs,
         )
 
@@ -274,20 +277,22 @@ def _has_lost_race(context: Context, plan: Plan, base: int) -> bool:
     return bool(plan.refusals) and get_config_version(read_config(context)) != base
 
 
-def _list_new_findings(
+def _review_edit(
     context: Context, old: Document, new: Document, *, checks_programs: bool
-) -> list[Finding]:
-    """Return the findings that the edit introduced, so that an invalid file can be fixed one step at a time."""
+) -> tuple[Sequence[Finding], Sequence[Override]]:
+    """Return the findings and overrides that the edit introduced. An invalid file can thus be fixed step by step."""
 
-    def list_findings(document: Document, machine: MachineFacts) -> tuple[Finding, ...]:
+    def check(document: Document, machine: MachineFacts) -> LoadedConfig:
         loaded = load_document(CONF_NAME, document, machine=machine)
         if not checks_programs or loaded.cluster is None:
-            return loaded.findings
-        return (*loaded.findings, *check_configured_programs(document, loaded.cluster, machine.hostname))
+            return loaded
+        missing = check_configured_programs(document, loaded.cluster, machine.hostname)
+        return replace(loaded, findings=(*loaded.findings, *missing))
 
     facts = collect_machine_facts(context.environ, new)
-    if not (findings := list_findings(new, facts)):
-        return []
+    edited = check(new, facts)
+    if not (edited.findings or list_new_overrides(None, edited.cluster)):
+        return (), ()
     # A slow fence agent may answer only one of the two queries, which is not an effect of the edit.
     old_facts = replace(
         collect_machine_facts(context.environ, old),
@@ -296,7 +301,9 @@ def _list_new_findings(
         fence_numbers=facts.fence_numbers,
         unfenced=facts.unfenced,
     )
-    return list(split_new_findings(findings, list_findings(old, old_facts))[0])
+    earlier = check(old, old_facts)
+    findings, _ = split_new_findings(edited.findings, earlier.findings)
+    return findings, list_new_overrides(earlier.cluster, edited.cluster)
 
 
 def add_plan_steps(plan: Plan, steps: tuple[ServicePlan, ...]) -> Plan:

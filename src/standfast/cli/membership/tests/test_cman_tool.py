@@ -43,7 +43,6 @@ from standfast.wire.control.protocol import (
         (("debug",), SetDebug(0)),
         (("debug", "-d"), SetDebug(255)),
         (("leave",), LeaveCluster(unless_busy=True)),
-        (("leave", "remove"), LeaveCluster(unless_busy=True, remove=True)),
         (("leave", "force"), LeaveCluster()),
     ],
 )
@@ -173,7 +172,9 @@ def test_leave_that_does_not_wait_returns_when_the_cluster_consents() -> None:
 def test_leave_for_good_says_what_quorum_the_others_will_need() -> None:
     world = World(always(Progress("the others will need 2 votes for quorum, and have 2"), Acknowledged()))
     assert world.run("leave", "remove") == 0
-    assert world.said == ("the others will need 2 votes for quorum, and have 2\n", "")
+    assert world.calls == [LeaveCluster(unless_busy=True, remove=True)]
+    assert world.said[0] == "the others will need 2 votes for quorum, and have 2\n"
+    assert "keep it off until it can reach them, also if it is diskless" in world.said[1]
 
 
 def test_leave_that_is_vetoed_ends_at_once_although_it_waits() -> None:
