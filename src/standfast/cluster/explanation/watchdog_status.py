@@ -2,18 +2,15 @@
 
 from collections.abc import Iterator
 
-from msgspec.structs import replace
-
 from standfast.alerting.problem_builder import build_warning
 from standfast.cluster.state import ClusterState
-from standfast.conf.fencing.self_fencing import DERIVED_MARGIN, find_short_lease, uses_watchdogs
-from standfast.wire.control.maintenance import WATCHDOG_CAVEAT
-from standfast.wire.health import Problem, Severity, WarningFields
+from standfast.conf.fencing.self_fencing import DERIVED_MARGIN, find_short_lease
+from standfast.wire.health import Problem, WarningFields
 from standfast.wire.protocol_versions import DERIVED_LEASE_SINCE
 
 
 def list_watchdog_warnings(state: ClusterState) -> Iterator[Problem]:
-    """Yield a warning for a lease that is too short, and a reminder of the limits of maintenance mode."""
+    """Yield a warning for a lease that is too short to outlast a recovery."""
     # The remedy would be refused while an earlier release is a member.
     if state.protocol >= DERIVED_LEASE_SINCE and (short := find_short_lease(state.config)):
         warning = WarningFields(
@@ -22,8 +19,3 @@ def list_watchdog_warnings(state: ClusterState) -> Iterator[Problem]:
             f"run: standfast fence device set {short.device} lease_margin={DERIVED_MARGIN}",
         )
         yield build_warning("", warning, topic="watchdog lease", page="fencing")
-    if state.maintenance is not None and uses_watchdogs(state.config):
-        problem = build_warning(
-            "", WATCHDOG_CAVEAT, topic="watchdogs in maintenance", page="fencing", severity=Severity.HINT
-        )
-        yield replace(problem, planned=True)

@@ -111,7 +111,7 @@ def compute_detection_delay(cluster: Cluster) -> DetectionDelay:
     cluster = tune_timers(cluster)
     token_ms = compute_effective_token_ms(cluster)
     totem = cluster.messaging.totem
-    consensus_ms = totem.consensus_ms or token_ms * 12 // 10
+    consensus_ms = _compute_consensus_ms(cluster)
     hold_ms = dict(totem.settings).get("hold", max(0, int(token_ms / RETRANSMITS * 0.8) - 10))
     return DetectionDelay(ms=token_ms + consensus_ms - hold_ms, unsure_ms=hold_ms)
 
@@ -131,12 +131,17 @@ def compute_withdrawal_ms(cluster: Cluster) -> int:
     """Return the longest time from the failure of the link between two of several nodes until one of them withdraws.
 
     Its checks begin to count once it has lost its membership, and knet has given up every link to the other node.
+    The former can take a second consensus timeout, because the node still hears the members that reach both.
     """
     cluster = tune_timers(cluster)
-    token_ms, detection = compute_effective_token_ms(cluster), compute_detection_delay(cluster)
+    token_ms = compute_effective_token_ms(cluster)
+    excluded_ms = token_ms + 2 * _compute_consensus_ms(cluster)
     link_down_ms = max(compute_ping_timers(token_ms, link).timeout_ms for link in list_link_settings(cluster))
-    checks_ms = WITHDRAWAL_CHECKS * min(token_ms, WITHDRAWAL_CHECK_MS_MAX)
-    return max(detection.ms + detection.unsure_ms, link_down_ms) + checks_ms
+    return max(excluded_ms, link_down_ms) + WITHDRAWAL_CHECKS * min(token_ms, WITHDRAWAL_CHECK_MS_MAX)
+
+
+def _compute_consensus_ms(cluster: Cluster) -> int:
+    return cluster.messaging.totem.consensus_ms or compute_effective_token_ms(cluster) * 12 // 10
 
 
 def compute_stall_tolerance_ms(cluster: Cluster) -> int:

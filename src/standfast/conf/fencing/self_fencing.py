@@ -111,11 +111,6 @@ def is_fenced_by_watchdog(cluster: Cluster, nodeid: int) -> bool:
     return any(step.agent == WATCHDOG or is_self_fencing(step) for step in steps)
 
 
-def uses_watchdogs(cluster: Cluster) -> bool:
-    """Return True if any node is fenced through its watchdog, with or without a lease."""
-    return any(is_fenced_by_watchdog(cluster, node.nodeid) for node in cluster.nodes)
-
-
 def find_plan(cluster: Cluster, nodeid: int) -> SelfFencingPlan | None:
     """Return the plan of a node in a valid configuration, or None if it has no self-fencing device."""
     step = _find_step(cluster, nodeid)
@@ -256,11 +251,15 @@ def _build_plan(cluster: Cluster, step: FenceStep) -> SelfFencingPlan:
         decision_ms, lag_ms = disk.sync_timeout_ms, disk.vote_timeout_ms
     detection_ms = detection.ms + detection.unsure_ms
     recovery_ms = max(detection_ms + max(_read_margin_ms(step), decision_ms), _DAEMON_RESTART_MS)
-    if _has_derived_margin(step) and len(cluster.nodes) > 2:
-        # If two nodes lose only the link between them, no lease is granted until one of them has withdrawn and the
-        # others have formed a membership without it.
-        recovery_ms = max(recovery_ms, compute_withdrawal_ms(untuned) + detection_ms + decision_ms)
-    return SelfFencingPlan(watchdog_ms=watchdog_ms, lease_ms=RENEWAL_MS + recovery_ms, witness_lag_ms=lag_ms)
+    plan = SelfFencingPlan(watchdog_ms=watchdog_ms, lease_ms=RENEWAL_MS + recovery_ms, witness_lag_ms=lag_ms)
+    if not _has_derived_margin(step) or len(cluster.nodes) <= 2:
+        return plan
+    # If two nodes lose only the link between them, no lease is granted until one of them has withdrawn and the others
+    # have formed a membership without it.
+    needed_ms = RENEWAL_MS + compute_withdrawal_ms(untuned) + detection_ms + decision_ms
+    # Only stall tolerances near their maximum reach the limit, and their long watchdog timeout covers the difference.
+    longest_ms = plan.lease_ms + WAIT_S_MAX * 1000 - plan.reset_ms
+    return replace(plan, lease_ms=max(plan.lease_ms, min(needed_ms, longest_ms)))
 
 
 def _read_margin_ms(step: FenceStep) -> int:

@@ -15,11 +15,11 @@ from standfast.wire.control.maintenance import (
     MaintenanceAction,
     MaintenancePlan,
     describe_exit_obstacle,
+    has_watchdog_leases,
 )
 from standfast.wire.control.protocol import Acknowledged, Answer, Failure, GetStatus, Status
 from standfast.wire.legacy.warnings import decode_fields
 from standfast.wire.remedy_names import rename_commands
-from standfast.wire.storage import StorageKind
 
 STATUS_S_MAX = 30.0
 BUSY_S_MAX = 60.0  # how long to wait for operations in progress
@@ -33,7 +33,7 @@ class EnterMaintenance(Struct, frozen=True):
     def plan(self, context: Context) -> bool:
         """Return True if the mode is off. Warn if the nodes reset themselves, which the mode does not prevent."""
         status = fetch_status(context)
-        if any(item.kind == StorageKind.WATCHDOG for report in status.storage for item in report.items):
+        if has_watchdog_leases(status.storage):
             context.reporter.warn(WATCHDOG_CAVEAT.text)
         return status.maintenance is None
 

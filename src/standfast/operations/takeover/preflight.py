@@ -4,7 +4,7 @@ import secrets
 import shutil
 from collections.abc import Iterable, Iterator, Mapping
 
-from standfast.conf.fencing.self_fencing import uses_watchdogs
+from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
 from standfast.conf.load import load, load_cluster
 from standfast.conf.model import Cluster
 from standfast.errors import StandfastError
@@ -92,7 +92,7 @@ def refuse_live_takeover(cluster: Cluster | None, facts: Mapping[str, TakeoverFa
     uses_sbd = any(one.uses_sbd for one in facts.values())
     if cluster is not None:
         uses_dlm |= cluster.dlm is not None
-        uses_sbd |= uses_watchdogs(cluster)
+        uses_sbd |= any(is_fenced_by_watchdog(cluster, node.nodeid) for node in cluster.nodes)
     if not (uses_dlm or uses_sbd):
         return
     sbd_step = "With diskless sbd, on every node: systemctl disable sbd; set STANDFAST_WATCHDOG in /etc/default/standfast"

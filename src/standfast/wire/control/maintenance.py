@@ -1,10 +1,12 @@
 """Control socket requests and responses for maintenance mode."""
 
+from collections.abc import Iterable
 from enum import StrEnum
 
 from msgspec import Struct
 
 from standfast.wire.health import WarningFields
+from standfast.wire.storage import NodeStorage, StorageKind
 
 NOT_FENCED = "it is not fenced during maintenance"  # in an earlier release, identifies an absent node
 MAINTENANCE_NOTE = (
@@ -105,3 +107,8 @@ def describe_exit_obstacle(differences: tuple[Difference, ...], *, force: bool) 
         if one.kind is DifferenceKind.DUPLICATE:
             return f"{one.subject} runs on several nodes; stop it on all but one, or accept the plan with --force"
     return ""
+
+
+def has_watchdog_leases(storage: Iterable[NodeStorage]) -> bool:
+    """Return True if a node of the status reports a watchdog that fencing relies on, so that WATCHDOG_CAVEAT applies."""
+    return any(item.kind == StorageKind.WATCHDOG for report in storage for item in report.items)

@@ -2,12 +2,13 @@
 
 import pytest
 
-from standfast.conf.fencing.self_fencing import find_plan
+from standfast.conf.fencing.self_fencing import compute_full_wait_s, find_plan, find_short_lease
 from standfast.conf.load import LoadedConfig, load
 
 UUID = "3f2a9c1e-5b7d-4e08-9a64-0c1d2e3f4a5b"
 DISK = f'agent="fence_disk" devices=" /dev/sdc" uuids="{UUID.upper()} "'
 LEASE = 'agent="fence_watchdog" lease="1"'
+AUTO = f'{LEASE} lease_margin="auto"'
 WITNESS = '<quorumd model="net" host="witness"/>'
 
 
@@ -29,6 +30,10 @@ def load_config(device: str, count: int, extra: str, steps: str = '<device name=
         (LEASE, 3, "", 32),
         (f'{LEASE} lease_margin="2"', 3, "", 24),
         (f'{LEASE} lease_margin="2"', 3, '<totem token="1000"/>', 23),  # still enough for a daemon restart
+        (AUTO, 3, "", 45),
+        (AUTO, 5, "", 56),
+        (f'{AUTO} watchdog_timeout="120"', 3, '<totem stall_tolerance="120s"/>', 540),
+        (AUTO, 2, WITNESS, 80),  # no partial partition is possible
         (LEASE, 2, WITNESS, 80),
         (LEASE, 2, f'{WITNESS}<cman quorum_dev_poll="3000"/>', 38),
     ],
@@ -82,3 +87,26 @@ def test_quorum_and_fence_disks_cannot_be_reserved(path: str, enabled: int, erro
         devices, 3, f'<quorumd enabled="{enabled}" device="/q"/>', '<device name="d"/><device name="s"/>'
     )
     assert "".join(loaded.lines).count("[I345]") == errors
+
+
+@pytest.mark.parametrize(("device", "wait_s"), [(f'{LEASE} lease_margin="4"', 32), (LEASE, 32), (AUTO, 45)])
+def test_full_wait_covers_the_lease_of_every_release_that_accepts_the_device(
+    device: str, wait_s: int
+) -> None:
+    assert compute_full_wait_s(load_config(device, 3, "").cluster, 1) == wait_s
+
+
+@pytest.mark.parametrize(
+    ("device", "count", "extra", "is_short"),
+    [
+        (f'{LEASE} lease_margin="4"', 3, "", True),
+        (LEASE, 3, "", True),
+        (AUTO, 3, "", False),
+        (f'{LEASE} lease_margin="4"', 2, WITNESS, False),
+        (DISK, 3, "", False),
+    ],
+)
+def test_lease_is_short_if_a_recovery_can_outlast_it(
+    device: str, count: int, extra: str, is_short: bool
+) -> None:
+    assert (find_short_lease(load_config(device, count, extra).cluster) is not None) == is_short

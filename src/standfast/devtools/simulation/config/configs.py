@@ -20,6 +20,7 @@ from standfast.ids import InstanceKind, NodeId, ServiceName, get_instance_kind
 
 FIRST_GUEST = 100
 FENCE_DISKS = tuple(FenceDisk(f"/dev/shared{n}", f"00000000-0000-0000-0000-{n:012}") for n in range(3))
+_LEASE_TOKEN_MS = 2_000  # gives a lease of about 20 s, which many faults outlast
 
 
 def build_initial_config(scenario: Scenario, version: int) -> model.Cluster:
@@ -90,6 +91,8 @@ def build_initial_config(scenario: Scenario, version: int) -> model.Cluster:
         if scenario.structural and scenario.policy is None
         else model.ResourceManager(domains=(domain,), services=services, status_poll_interval_s=CHECK_S),
     )
+    if scenario.fence_disks is not None:
+        cluster = replace(cluster, token_ms=_LEASE_TOKEN_MS)
     return cluster if scenario.policy is None else draw_policy(cluster, rng, scenario.services)
 
 
@@ -152,7 +155,7 @@ def _set_fence_disks(
     nodes: tuple[model.ClusterNode, ...], numbers: tuple[int, ...]
 ) -> tuple[model.ClusterNode, ...]:
     step = model.FenceStep(
-        device="self", agent="fence_watchdog", arguments=(("lease", "1"), ("lease_margin", "2"))
+        device="self", agent="fence_watchdog", arguments=(("lease", "1"), ("lease_margin", "auto"))
     )
     if disks := [FENCE_DISKS[number] for number in numbers]:
         paths, uuids = ",".join(disk.path for disk in disks), ",".join(disk.uuid for disk in disks)
