@@ -97,6 +97,27 @@ def test_hung_node_is_reset_before_the_failover_and_arms_its_watchdog_again(clus
     assert len(cluster.list_resets()) == 2
 
 
+def test_status_and_maintenance_mode_say_what_a_lease_cannot_promise(cluster: Cluster) -> None:
+    remedy = "standfast fence device set watchdog lease_margin=auto"
+    cluster.run(ENABLE)
+    assert remedy not in cluster.run("standfast status --summary")
+    cluster.run("standfast fence device set watchdog lease_margin=4 --yes")
+    assert remedy in cluster.lab.node("vapp2").run(("standfast", "status", "--summary")).stdout
+    cluster.run(f"{remedy} --yes")
+    assert remedy not in cluster.run("standfast status --summary")
+
+    (warning,) = json.loads(cluster.run("standfast cluster maintenance on --json"))["warnings"]
+    assert "a node that loses quorum stops its services" in warning
+    assert "watchdog fencing stays active" in cluster.run("standfast status --summary")
+    cluster.lab.freeze("vapp3")
+    cluster.wait_for(lambda status: any(node.victim for node in status.nodes))
+    refusal = cluster.lab.node("vapp2").run(("standfast", "fence", "node", "vapp3", "--yes"))
+    assert (refusal.returncode, "standfast fence confirm vapp3" in refusal.stdout + refusal.stderr) == (
+        1,
+        True,
+    ), refusal
+
+
 def interrupt_enabling(cluster: Cluster, signal: str, *actions: DaemonAction) -> str:
     """Signal the starting watcher of vapp1, operate its daemon, and return the command's error output."""
     node = cluster.lab.node("vapp1")

@@ -41,11 +41,13 @@ def add_watchdog_arguments(
     sender: str,
     boot_id: str = "",
     credit_s: int = 0,
+    objection: str = "",
 ) -> ClusterNode:
     """Return the node with the daemon's arguments for fence_watchdog and fence_disk, which override cluster.conf.
 
     `sender` names the fencing node, or is "" if the victim's lease has not been revoked. An agent without `wait` fails.
     `credit_s` is the part of a self-fencing node's full wait that is known to be unnecessary.
+    With an `objection`, these agents fail at once with that text, and the node's other methods are still tried.
     """
     plan = find_plan(cluster, node.nodeid)
     if plan is None:
@@ -62,6 +64,8 @@ def add_watchdog_arguments(
                 "sender": sender,
                 "boot_id": boot_id,
             }
+    if objection:
+        added |= {"wait": "", "objection": objection}
 
     def update_step(step: FenceStep) -> FenceStep:
         if step.agent != AGENT and not is_self_fencing(step):

@@ -10,13 +10,17 @@ from msgspec.structs import replace
 
 from standfast.cluster.config.staging import find_config_request
 from standfast.cluster.entry import Entry
+from standfast.cluster.maintenance.local_mode import get_maintenance
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replication.query_entries import LeaseGranted, LeaseRequested
-from standfast.cluster.state import ClusterState, ConfigRequest
+from standfast.cluster.state import ClusterState, ConfigRequest, MemberStatus
+from standfast.cluster.store.departure_marks import has_departure_mark
+from standfast.cluster.store.durable_store import FREEZE, select_kind
 from standfast.conf.fencing.self_fencing import (
     compute_full_wait_s,
     explain_unsafe_lease,
     find_plan,
+    is_fenced_by_watchdog,
     is_self_fencing,
 )
 from standfast.fencing.keepalive_rule import Enforce, Lease
@@ -166,18 +170,60 @@ class LeaseNegotiator:
 def can_avoid_reset(node: Participant, *, is_busy: bool) -> bool:
     """Return True if a node whose lease has expired may restart its daemon instead of resetting.
 
-    The restart discards the cluster state, so it is as good as a reset if nothing runs on the node.
-    `is_busy` says whether the daemon knows of a service or lock that may be active there.
+    The restart discards the cluster state, so it is as good as a reset if the node knows that it runs nothing. A wrong
+    True lets a service run twice. `is_busy` says whether the daemon knows of a service or lock that may be active.
+    In maintenance mode and during a freeze, an administrator may have started a service without its knowledge.
     """
-    state = node.session.state
-    is_in_drill = state is not None and is_being_fenced(state.fence, node.session.me.nodeid)
-    return not is_busy and not is_in_drill
+    session = node.session
+    if is_busy or get_maintenance(session) is not None:
+        return False
+    if session.state is None:
+        return not any(record.value for record in select_kind(session.store, FREEZE))
+    if any(record.frozen for record in session.state.services):
+        return False
+    return not is_being_fenced(session.state.fence, session.me.nodeid)  # a drill must end with a reset
+
+
+def must_stay_armed(node: Participant, *, is_leaving: bool) -> bool:
+    """Return True if an exiting daemon must leave its watchdog armed, although it has stopped all services it knows of.
+
+    That is so in maintenance mode, unless the node `is_leaving` at an operator's request and nobody waits for its reset.
+    """
+    session = node.session
+    if get_maintenance(session) is None or not node.own_work.armed_plans:
+        return False
+    return not is_leaving or (
+        session.state is not None and is_being_fenced(session.state.fence, session.me.nodeid)
+    )
 
 
 def explain_unsafe_wait(state: ClusterState, victim: NodeId) -> str:
-    """Return why waiting for the end of a victim's lease would not prove that it has stopped, or ""."""
+    """Return why waiting for a victim's watchdog would not prove that it has stopped, with the remedy; or ""."""
+    if not is_fenced_by_watchdog(state.config, victim):
+        return ""
+    name, member = state.name_of(victim), state.member(victim)
+    remedy = f"power it off, and run: standfast fence confirm {name}"
+    if state.maintenance is not None and (member is None or member.status is not MemberStatus.ONLINE):
+        # Its watchdog is armed only once it has joined, and it may have rebooted since it was last seen.
+        return f"{name} is absent in maintenance mode, so its watchdog may not be armed; {remedy}"
+    if departed := _list_departed_voters(state, victim):
+        names = " and ".join(map(state.name_of, departed))
+        return (
+            f"{names} left with --remove, so {name} may still have a lease under the lowered votes; "
+            f"let it rejoin, or {remedy}"
+        )
+    return ""
+
+
+def _list_departed_voters(state: ClusterState, victim: NodeId) -> list[NodeId]:
+    """Return the members with a departure mark, if the cluster's claim to be the only one depends on their votes."""
+    members = {member.nodeid for member in state.members if not member.removing}
+    departed = sorted(nodeid for nodeid in members if has_departure_mark(state, nodeid))
+    if not state.ballot.table.arbiter:
+        return [] if is_durable_majority(state.ballot, members.difference(departed)) else departed
     plan = find_plan(state.config, victim)
-    return "" if plan is None or plan.disks else explain_unsafe_lease(state.config)
+    # In place of its fence disks, a node then needs a lease from every configured node, whatever the votes are.
+    return [] if plan is not None and plan.disks else departed
 
 
 def overlaps_every_quorum(state: ClusterState, nodes: set[NodeId]) -> bool:

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.explanation.fence_status import build_fence_report
 from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
+from standfast.cluster.fencing.fence_lease import explain_unsafe_wait
 from standfast.cluster.membership import get_incarnation
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.state import (
@@ -252,7 +253,11 @@ class FenceHandler:
             state is not None and is_active_member(participant) and is_being_fenced(state.fence, node.nodeid)
         )
         armed = add_watchdog_arguments(
-            session.config, node, watchdog_ms, sender=session.me.name if is_revoked else ""
+            session.config,
+            node,
+            watchdog_ms,
+            sender=session.me.name if is_revoked else "",
+            objection="" if state is None else explain_unsafe_wait(state, node.nodeid),
         )
         self._kept_quorum[cancel] = True
         done = await self._devices.fence(

@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import assert_never
 
+from standfast.cluster.fencing.fence_lease import must_stay_armed
 from standfast.cluster.maintenance.local_mode import can_detach
 from standfast.engine.contract import Engine
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
@@ -137,6 +138,8 @@ class ExitSequence:
                 assert_never(exit_reason)
         if isinstance(exit_reason, exits.EngineLost | exits.GaveWay) and not keeps_services:
             self._leave_watchdog_armed_if_locks_remain()
+        if must_stay_armed(self._dispatcher.participant, is_leaving=is_orderly):
+            self._watchdog_keeper.record_stop_result(everything=False)
         return exit_reason
 
     def _leave_watchdog_armed_if_locks_remain(self) -> None:

@@ -4,6 +4,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 
+from standfast.cluster.fencing.fence_lease import explain_unsafe_wait
 from standfast.cluster.participant_events import Event, FenceAttemptEnded
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.model import ClusterNode
@@ -180,7 +181,12 @@ class FenceAttemptRunner:
             name = state.name_of(nodeid)
             return None, (), f"{name} and its fence devices are no longer in cluster.conf"
         node = add_watchdog_arguments(
-            state.config, node, victim.watchdog_ms, sender=state.name_of(self._me), credit_s=credit_s
+            state.config,
+            node,
+            victim.watchdog_ms,
+            sender=state.name_of(self._me),
+            credit_s=credit_s,
+            objection=explain_unsafe_wait(state, nodeid),
         )
         return node, tuple(other.name for other in state.config.nodes if other.nodeid != nodeid), ""
 

@@ -8,7 +8,7 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from standfast.cluster.entry import encode
-from standfast.cluster.fencing.fence_lease import LeaseNegotiator, can_avoid_reset
+from standfast.cluster.fencing.fence_lease import LeaseNegotiator, can_avoid_reset, explain_unsafe_wait
 from standfast.cluster.participant_events import EntryDelivered, Event, FenceAttemptEnded, WatchdogArmed
 from standfast.cluster.state import MemberStatus
 from standfast.conf.fencing.self_fencing import (
@@ -181,6 +181,11 @@ class SimulatedSelfFencing:
             else:
                 self._time.call_in(max(1, full_s - credit_s) * 1000, partial(finish, True))
 
+        state = daemon.participant.session.state
+        if state is not None and explain_unsafe_wait(state, victim.nodeid):
+            missing = 1
+            self._time.call_in(1, partial(finish, False))
+            return
         for disk in plan.disks:
             procedure = mailbox.deliver_message(disk.uuid, victim.name, plan.digest, machine.name, RESET)
             self._run_procedure(machine, disk, procedure, is_wanted, count_delivery)

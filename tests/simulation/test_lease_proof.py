@@ -1,0 +1,129 @@
+"""A wait counts as a fencing only if the victim cannot renew its lease, and really resets."""
+
+from collections.abc import Iterator
+
+import pytest
+from tests.simulation.test_self_fencing import advance
+
+from standfast.cluster.fencing.fence_lease import can_avoid_reset, explain_unsafe_wait, must_stay_armed
+from standfast.cluster.state import LeaveRequest
+from standfast.cluster.store.departure_marks import has_departure_mark
+from standfast.devtools.simulation.chronicle import FenceEnded
+from standfast.devtools.simulation.faults.fault import Ask, Maintain
+from standfast.devtools.simulation.faults.fault_effects import inject_fault
+from standfast.devtools.simulation.run import simulate_until_settled
+from standfast.devtools.simulation.scenario import Scenario
+from standfast.devtools.simulation.world import World
+from standfast.wire.operations import Operation
+
+FOREVER_MS = 10**9
+
+
+@pytest.fixture
+def world() -> Iterator[World]:
+    """Three nodes with leases. The only service runs on node 1."""
+    with World(Scenario(seed=1, nodes=3, services=1, fence_disks=())) as made:
+        assert simulate_until_settled(made) == []
+        assert list_busy_nodes(made) == [1]
+        yield made
+
+
+def list_busy_nodes(world: World) -> list[int]:
+    return [machine.nodeid for machine in world.machines.values() if machine.powered and machine.resources]
+
+
+def get_state(world: World, nodeid: int):
+    return world.machines[nodeid].daemon.participant.session.state
+
+
+def leave_with_remove(world: World, nodeid: int) -> None:
+    machine = world.machines[nodeid]
+    world.send_operator_request(machine, LeaveRequest(id=f"leave {nodeid}", asked_by=nodeid, remove=True))
+    advance(world, 20)
+    assert machine.daemon is None
+    world.power_off(machine)
+
+
+def boot_apart_from_node_3(world: World, cut_ms: int) -> None:
+    world.cut_links([(1, 3), (2, 3)], cut_ms)
+    world.power_on(world.machines[1])
+    world.power_on(world.machines[2])
+
+
+def test_nodes_that_left_with_remove_fence_nobody_until_they_have_rejoined(world: World) -> None:
+    leave_with_remove(world, 1)
+    leave_with_remove(world, 2)
+    boot_apart_from_node_3(world, 200_000)
+    advance(world, 190)
+    assert list_busy_nodes(world) == [3]
+    assert "node1 and node2 left with --remove" in explain_unsafe_wait(get_state(world, 1), 3)
+
+    advance(world, 200)
+    assert not any(has_departure_mark(get_state(world, 3), nodeid) for nodeid in (1, 2))
+    world.power_off(world.machines[3])
+    advance(world, 70)
+    assert list_busy_nodes(world) in ([1], [2])
+
+
+def test_one_departed_vote_spoils_the_majority_of_an_unmarked_node(world: World) -> None:
+    world.power_off(world.machines[1])
+    advance(world, 70)
+    leave_with_remove(world, 2)
+    boot_apart_from_node_3(world, FOREVER_MS)
+    advance(world, 190)
+    assert list_busy_nodes(world) == [3]
+
+
+def test_nodes_that_stay_after_a_remove_still_fence() -> None:
+    with World(Scenario(seed=1, nodes=5, services=1, fence_disks=())) as world:
+        assert simulate_until_settled(world) == []
+        leave_with_remove(world, 4)
+        leave_with_remove(world, 5)
+        world.power_off(world.machines[3])
+        advance(world, 80)
+        last = [step for step in world.chronicle if isinstance(step, FenceEnded)][-1]
+        assert (last.victim, last.ok) == (3, True)
+
+
+@pytest.mark.parametrize(
+    ("suspension", "resets"),
+    [(None, 0), (Maintain(1, is_on=True), 1), (Ask(1, Operation.FREEZE, 0, None), 1)],
+    ids=["managed", "maintenance mode", "freeze"],
+)
+def test_idle_node_without_a_lease_resets_if_a_service_may_have_been_started_by_hand(
+    world: World, suspension, resets: int
+) -> None:
+    if suspension is not None:
+        inject_fault(world, suspension)
+    advance(world, 10)
+    world.cut_links([(1, 3), (2, 3)], FOREVER_MS)
+    advance(world, 45)
+    assert world.counts["self-fencing: watchdog"] == resets
+
+
+def test_restarted_daemon_learns_of_a_freeze_from_its_store(world: World) -> None:
+    inject_fault(world, Ask(1, Operation.FREEZE, 0, None))
+    advance(world, 10)
+    world.cut_links([(1, 3), (2, 3)], FOREVER_MS)
+    world.kill_daemon(world.machines[3])
+    world.start_daemon(world.machines[3])
+    advance(world, 5)
+    assert get_state(world, 3) is None
+    assert not can_avoid_reset(world.machines[3].daemon.participant, is_busy=False)
+
+
+def test_wait_fences_only_members_in_maintenance_mode(world: World) -> None:
+    inject_fault(world, Maintain(1, is_on=True))
+    advance(world, 10)
+    assert explain_unsafe_wait(get_state(world, 1), 3) == ""
+    world.cut_links([(1, 3), (2, 3)], FOREVER_MS)
+    advance(world, 20)
+    assert "standfast fence confirm node3" in explain_unsafe_wait(get_state(world, 1), 3)
+
+
+def test_daemon_that_drops_out_in_maintenance_mode_leaves_its_watchdog_armed(world: World) -> None:
+    assert not must_stay_armed(world.machines[3].daemon.participant, is_leaving=False)
+    inject_fault(world, Maintain(1, is_on=True))
+    advance(world, 10)
+    assert must_stay_armed(world.machines[3].daemon.participant, is_leaving=False)
+    assert not must_stay_armed(world.machines[3].daemon.participant, is_leaving=True)
