@@ -11,7 +11,7 @@ from standfast.cluster import participant as core
 from standfast.cluster.explanation.cman_status import Addresses
 from standfast.cluster.participant_events import StallEnded, TimePassed
 from standfast.conf.corosync.timers import compute_stall_tolerance_ms
-from standfast.conf.model import ClusterNode
+from standfast.conf.model import Cluster, ClusterNode
 from standfast.engine.contract import Engine
 from standfast.engine.corosync.corosync import CorosyncEngine
 from standfast.engine.votequorum_info import VoteCount
@@ -122,6 +122,7 @@ class Daemon:
         self._engine = engine
         self._stall_detector = stall_detector
         self._watchdog_keeper = watchdog_keeper
+        self._published_config: Cluster | None = None  # whose stall tolerance systemd knows
         self._tasks = tasks
         self._exit_reason = exit_reason
         self._is_leaving = False
@@ -345,6 +346,7 @@ class Daemon:
             )
         )
         self._publish_status_line()
+        self._publish_stall_tolerance()
 
     def get_addresses(self) -> Addresses:
         """Return the known node addresses."""
@@ -469,6 +471,7 @@ class Daemon:
     def _handle_state_change(self) -> None:
         """Notify the components of a possible state change."""
         self._publish_status_line()
+        self._publish_stall_tolerance()
         self._call_handler.membership.report_incomplete_stop()
         self._detect_cancelled_leave()
         for subsystem in self._subsystems:
@@ -492,6 +495,12 @@ class Daemon:
         if self._watchdog_keeper.notifier.is_enabled:
             with DefectBoundary("building the status"):
                 self._watchdog_keeper.notifier.send_status(format_status_line(self._dispatcher.participant))
+
+    def _publish_stall_tolerance(self) -> None:
+        config = self._dispatcher.participant.session.config
+        if config is not self._published_config and self._setup.engine == "corosync":
+            self._published_config = config
+            self._watchdog_keeper.set_stall_tolerance(compute_stall_tolerance_ms(config))
 
     def _tick_state_machine(self) -> int:
         """Send a tick to the state machine and return its total number of steps."""

@@ -80,6 +80,10 @@ class SystemdNotifier:
         """Send a keep-alive to systemd's service watchdog."""
         self._send("WATCHDOG=1")
 
+    def set_keepalive_timeout(self, ms: int) -> None:
+        """Replace the unit's WatchdogSec= until systemd starts the unit again. An exec of the daemon keeps the value."""
+        self._send(f"{WATCHDOG_VARIABLE}={ms * 1000}")
+
     def send_stopping(self) -> None:
         """Report that the daemon is shutting down."""
         self._send("STOPPING=1")

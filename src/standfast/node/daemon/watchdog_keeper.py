@@ -66,6 +66,7 @@ class WatchdogKeeper:
         self.notifier = SystemdNotifier(notify_settings.address)
         self.watchdog = watchdog
         self._alive_ms = notify_settings.alive_ms
+        self._sent_alive_ms: int | None = None
         self._grace_file = grace_file
         self._boot_id = boot_id
         self._may_run = may_run
@@ -105,6 +106,21 @@ class WatchdogKeeper:
         elif watchdog is None:
             remove_file(self._grace_file)
         self.watchdog = watchdog
+
+    def set_stall_tolerance(self, tolerance_ms: int) -> None:
+        """Keep systemd from killing the daemon after a stall that the cluster tolerates.
+
+        A stall can begin just before a keep-alive is due, and the daemon needs time to send it afterwards, so the timeout
+        is the tolerance plus two keep-alive intervals. It is never shorter than the unit's, and never enables one.
+        """
+        if self._alive_ms is None:
+            return
+        timeout_ms = max(self._alive_ms, tolerance_ms + 2 * self._alive_ms // CHECKS_PER_TIMEOUT)
+        if (
+            timeout_ms != self._sent_alive_ms
+        ):  # also the unit's own, which the previous daemon may have raised
+            self._sent_alive_ms = timeout_ms
+            self.notifier.set_keepalive_timeout(timeout_ms)
 
     def attach_state_machine(self, machine: StateMachineCallbacks) -> None:
         """Include the state machine in the checks, now that it processes events."""

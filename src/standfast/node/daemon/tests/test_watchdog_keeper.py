@@ -1,6 +1,7 @@
 """What a daemon makes of the note that an earlier one has left about a node that was out of order."""
 
 import asyncio
+import socket
 from pathlib import Path
 
 import pytest
@@ -67,3 +68,27 @@ def test_note_does_not_outlast_a_node_that_is_in_order(tmp_path: Path) -> None:
         keeper.close()
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize(
+    ("alive_ms", "expected"),
+    [(30_000, [b"WATCHDOG_USEC=30000000", b"WATCHDOG_USEC=75000000", b"WATCHDOG_USEC=30000000"]), (None, [])],
+)
+def test_timeout_of_systemd_outlasts_the_stall_tolerance(
+    tmp_path: Path, alive_ms: int | None, expected: list[bytes]
+) -> None:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind("")  # Linux chooses an abstract name
+        settings = NotifySettings(address=f"@{systemd.getsockname()[1:].decode()}", alive_ms=alive_ms)
+        keeper = WatchdogKeeper(
+            watchdog=None,
+            notify_settings=settings,
+            grace_file=tmp_path / "grace",
+            boot_id=BOOT,
+            may_run=False,
+        )
+        for tolerance_ms in (5_000, 10_000, 60_000, 5_000):
+            keeper.set_stall_tolerance(tolerance_ms)
+        keeper.notifier.send_stopping()
+        keeper.close()
+        assert list(iter(lambda: systemd.recv(100), b"STOPPING=1")) == expected
