@@ -116,6 +116,7 @@ def test_status_and_maintenance_mode_say_what_a_lease_cannot_promise(cluster: Cl
         1,
         True,
     ), refusal
+    assert "failed to fence" not in cluster.lab.node("vapp2").run(("standfast", "status", "--summary")).stdout
 
 
 def interrupt_enabling(cluster: Cluster, signal: str, *actions: DaemonAction) -> str:

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from standfast.agents.contract import log_line
 from standfast.agents.fence import fence_agent
 from standfast.agents.fence.fence_agent import FenceError, FenceOption, Options
-from standfast.agents.fence_watchdog import OBJECTION, UNDECIDED, WAIT, WATCHDOG_TIMEOUT
+from standfast.agents.fence_watchdog import UNDECIDED, WAIT, WATCHDOG_TIMEOUT
 from standfast.errors import StandfastError
 from standfast.linux.child_call import call_in_child
 from standfast.linux.waiting import pause
@@ -26,7 +26,6 @@ AGENT = fence_agent.FenceAgentMetadata(
         replace(fence_agent.DELAY, short="f"),
         NODE,
         WAIT,
-        OBJECTION,
         FenceOption("plan", "p", "Digest of the settings that the node must enforce; set by the daemon"),
         FenceOption("sender", "s", "Name of the node that fences; set by the daemon"),
         FenceOption("boot_id", "b", "Boot ID of the node, if it is a member; set by the daemon"),
@@ -37,7 +36,7 @@ AGENT = fence_agent.FenceAgentMetadata(
 
 def _perform_action(action: str, options: Options, streams: fence_agent.Streams) -> int:
     if not options.keys() >= {NODE.name, WAIT.name, "plan", "sender"}:
-        raise FenceError(options.get(OBJECTION.name, UNDECIDED))
+        raise FenceError(UNDECIDED)
     node, wait_s = options[NODE.name], fence_agent.read_seconds_option(options, WAIT)
     if action != "monitor":
         pause(fence_agent.read_seconds_option(options, fence_agent.DELAY))

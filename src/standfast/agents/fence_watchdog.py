@@ -18,9 +18,6 @@ NODE = fence_agent.FenceOption("nodename", "n", "Name of the node", old=("port",
 WAIT = fence_agent.FenceOption(
     "wait", "w", "Maximum time until the watchdog resets the node; set by the daemon", content="second"
 )
-OBJECTION = fence_agent.FenceOption(
-    "objection", "j", "Why waiting would not fence the node; set by the daemon"
-)
 WATCHDOG_TIMEOUT = fence_agent.FenceOption(
     "watchdog_timeout", "t", "Timeout of the node's watchdog, 5 to 120 s", content="second", default="5"
 )
@@ -46,7 +43,7 @@ AGENT = fence_agent.FenceAgentMetadata(
     longdesc="fence_watchdog waits until a node that the cluster has lost has stopped its services or was reset by its own "
     "watchdog. Without lease, it refuses unless the node's daemon had an armed watchdog, and in clusters where a "
     "lost node may have quorum of its own.",
-    options=(_OFF, NODE, WAIT, OBJECTION, _LEASE, WATCHDOG_TIMEOUT, _LEASE_MARGIN, _DRIVER),
+    options=(_OFF, NODE, WAIT, _LEASE, WATCHDOG_TIMEOUT, _LEASE_MARGIN, _DRIVER),
     actions=("off", "monitor", "list", "metadata", "validate-all"),
 )
 
@@ -56,8 +53,6 @@ def _perform_action(action: str, options: fence_agent.Options, streams: fence_ag
     if action == "list":
         log_line(streams.out, f"{node},{node}")
         return fence_agent.FenceExit.SUCCESS
-    if OBJECTION.name in options:
-        raise fence_agent.FenceError(options[OBJECTION.name])
     if WAIT.name not in options and _LEASE.name in options:
         raise fence_agent.FenceError(UNDECIDED)
     if WAIT.name not in options:

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from standfast.conf.corosync.timers import compute_effective_token_ms
 from standfast.conf.fencing.self_fencing import compute_full_wait_s, find_plan, is_self_fencing
-from standfast.conf.model import Cluster, ClusterNode, FenceStep
+from standfast.conf.model import Cluster, ClusterNode, FenceMethod, FenceStep
 from standfast.fencing.domain import FenceDomain
 from standfast.ids import NodeId
 from standfast.membership.votes import allows_minority_quorum
@@ -16,6 +16,7 @@ AGENT = "fence_watchdog"
 # A node may be unhealthy for four watchdog timeouts and is reset after a fifth; the sixth is a margin.
 TIMEOUTS = 6
 TOKENS = 2  # corosync token timeouts until the node notices that it is isolated
+_OBJECTION = "standfast-objection"  # an argument that never reaches an agent
 
 
 def compute_watchdog_wait_s(cluster: Cluster, watchdog_ms: int) -> int | None:
@@ -47,7 +48,7 @@ def add_watchdog_arguments(
 
     `sender` names the fencing node, or is "" if the victim's lease has not been revoked. An agent without `wait` fails.
     `credit_s` is the part of a self-fencing node's full wait that is known to be unnecessary.
-    With an `objection`, these agents fail at once with that text, and the node's other methods are still tried.
+    An `objection` says why no wait would fence the node; see `find_objection`.
     """
     plan = find_plan(cluster, node.nodeid)
     if plan is None:
@@ -65,7 +66,7 @@ def add_watchdog_arguments(
                 "boot_id": boot_id,
             }
     if objection:
-        added |= {"wait": "", "objection": objection}
+        added |= {"wait": "", _OBJECTION: objection}
 
     def update_step(step: FenceStep) -> FenceStep:
         if step.agent != AGENT and not is_self_fencing(step):
@@ -75,3 +76,11 @@ def add_watchdog_arguments(
 
     methods = (replace(method, steps=tuple(map(update_step, method.steps))) for method in node.methods)
     return replace(node, methods=tuple(methods))
+
+
+def find_objection(method: FenceMethod) -> str:
+    """Return the objection that `add_watchdog_arguments` has attached to a method, or "".
+
+    Such a method fails without running an agent, so that its devices do not count as defective.
+    """
+    return next((text for step in method.steps for name, text in step.arguments if name == _OBJECTION), "")

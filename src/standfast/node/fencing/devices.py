@@ -34,6 +34,7 @@ from standfast.fencing.method_execution import (
 )
 from standfast.fencing.record import shorten_agent_output
 from standfast.fencing.sbd import find_sbd_target
+from standfast.fencing.watchdog_wait import find_objection
 from standfast.ids import NodeId
 from standfast.node.agents.executor import AgentCommand, AgentExecutor, AgentOutcome
 from standfast.node.agents.installed_fence_agents import FenceAgentCatalog
@@ -142,6 +143,8 @@ class FenceDeviceController:
         """Return what each device of a method has to do, according to its agent's metadata."""
         if not method.steps:
             return MethodTasks(objection="it has no device; add one in cluster.conf")
+        if objection := find_objection(method):
+            return MethodTasks(objection=objection)
         known = {}
         for agent, step in {step.agent: step for step in method.steps}.items():
             metadata = await self.catalog.get_metadata(self.catalog.resolve_agent(step), cancel)
