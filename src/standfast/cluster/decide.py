@@ -9,6 +9,7 @@ from standfast.cluster.config.startup_offer import is_offer_pending
 from standfast.cluster.config.update_policy import (
     propose_config_step,
     propose_distribution_end,
+    reject_for_now,
 )
 from standfast.cluster.config.waiver_withdrawal import guard_waiver_withdrawal
 from standfast.cluster.entry import Hello, Joiner
@@ -390,14 +391,13 @@ def _decide_cluster_requests(state: ClusterState, view: CoordinatorView, now_ms:
 def _decide_config_request(
     state: ClusterState, request: cluster_state.ConfigRequest | cluster_state.HaltRequest, now_ms: int
 ) -> tuple[Proposal, ...]:
-    because = _DEFECT
     with DefectBoundary(_DECIDING):
         if not ((removal := describe_running_removal(state)) and changes_membership(state, request)):
             return guard_waiver_withdrawal(
                 state, request, propose_config_step(state, request, now_ms), now_ms
             )
-        because = removal
-    return (RejectConfig(request=request.id, reason="invalid", because=because),)
+        return (reject_for_now(request, removal),)
+    return (RejectConfig(request=request.id, reason="invalid", because=_DEFECT),)
 
 
 def _decide_leave_or_drain(

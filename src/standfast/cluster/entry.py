@@ -59,6 +59,7 @@ class SplitSummary(Struct, frozen=True, kw_only=True):
         False  # it runs a service that requires fencing and depends on one that does not
     )
     left_to_peer: tuple[ServiceName, ...] = ()  # the instances that it cannot take over from its peer
+    is_in_maintenance: bool = False  # it would keep its services running even if it lost the merge
 
 
 class Hello(Struct, frozen=True, tag=True, kw_only=True):

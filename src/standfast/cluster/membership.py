@@ -15,7 +15,7 @@ from standfast.cluster.fencing.fence_delays import extend_fence_delays
 from standfast.cluster.proposal import BeginEpoch, DeclareVictim
 from standfast.cluster.replication import releases
 from standfast.cluster.replication.feature_level import find_required_feature_level
-from standfast.cluster.replication.two_node_merge import return_needed_services
+from standfast.cluster.replication.two_node_merge import return_released_services
 from standfast.cluster.state import (
     GRACE_MS,
     Boot,
@@ -320,7 +320,7 @@ def bring_member_online(state: ClusterState, sender: NodeId, inventory: Inventor
     if state.protocol >= protocol_versions.READINESS_SINCE:
         online = replace(online, awaits_readiness=inventory.awaits_readiness)
     state = replace(replace_member(state, online), services=merge_inventory(state, sender, inventory))
-    state = return_needed_services(state, sender, inventory.running)
+    state = return_released_services(state, sender, inventory.running)
     state = set_service_manager_state(state, sender, stopped=inventory.manager_stopped)
     if state.awaited_configs and not inventory.newer_config:
         state = replace(state, awaited_configs=tuple(n for n in state.awaited_configs if n != sender))

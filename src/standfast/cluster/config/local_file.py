@@ -25,7 +25,7 @@ def reconcile_configuration(step: Reconciliation) -> None:
         step.facts.append(staging)
     elif staging is not None:
         step.tasks.append(staging)
-    if (offer := get_due_config_offer(own_work)) is not None and step.allowed.may_act:
+    if (offer := get_due_config_offer(state, member.nodeid, own_work)) is not None and step.allowed.may_act:
         step.tasks.append(offer)
     if (
         member.offered_version
@@ -47,12 +47,14 @@ def _reconcile_written_version(step: Reconciliation) -> None:
     # A failure to write another version does not delay this one: an operator may have freed disk space.
     is_pausing = own_work.write_again_ms is not None and own_work.write_failed == version
     # A newer local file is kept until its offer is decided, unless another version is being distributed.
-    keeps_newer_file = own_work.startup_offer is not None and distribution is None
+    # A full stop that installs no version leaves it for the next start.
+    is_new_version = distribution is not None and distribution.version != distribution.old_version
+    keeps_newer_file = own_work.startup_offer is not None and not is_new_version
     is_written = version == own_work.disk_version or is_pausing or keeps_newer_file
     if not is_written and own_work.writing is None and step.allowed.may_write_config:
         step.tasks.append(WriteConfig(version=version, document=document))
     if distribution is not None and step.member.nodeid in distribution.waiting:
-        if own_work.disk_version == distribution.version:
+        if own_work.disk_version == distribution.version or keeps_newer_file:
             step.facts.append(ConfigWritten(version=distribution.version, ok=True))
         elif own_work.write_failure and is_pausing:
             step.facts.append(

@@ -30,6 +30,8 @@ from standfast.membership.quorum import is_durable_majority
 from standfast.wire.protocol_versions import FULL_STOP_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
+NOT_YET = "not-yet"  # the reason for which an offer is rejected, but stays pending
+
 
 def propose_config_step(
     state: ClusterState, request: ConfigRequest | HaltRequest, now_ms: int
@@ -60,6 +62,12 @@ def propose_config_step(
     return (RejectConfig(request=request.id, reason="not-written", because=because),)
 
 
+def reject_for_now(request: ConfigRequest | HaltRequest, because: Reason) -> RejectConfig:
+    """Reject an update for an obstacle that can end. An operator repeats the command, and a node repeats its offer."""
+    is_offer = isinstance(request, ConfigRequest) and request.is_startup_offer
+    return RejectConfig(request=request.id, reason=NOT_YET if is_offer else "invalid", because=because)
+
+
 def _describe_origin(state: ClusterState, request: ConfigRequest | HaltRequest) -> Reason:
     version = request.cluster.config_version
     if isinstance(request, ConfigRequest) and request.is_startup_offer:
@@ -76,7 +84,7 @@ def _decide_activation(state: ClusterState, request: ConfigRequest) -> ActivateC
     """
     proposed, current = request.cluster.config_version, state.config.config_version
     if staging.is_blocked_by_full_stop(state, request):
-        return RejectConfig(request=request.id, reason="invalid", because=ReasonCode.HALTING())
+        return reject_for_now(request, ReasonCode.HALTING())
     if request.cluster.name != state.config.name:
         text = ReasonCode.CLUSTER_NAME_DIFFERS(name=request.cluster.name, current=state.config.name)
         return RejectConfig(request=request.id, reason="other-name", because=text)
@@ -87,7 +95,25 @@ def _decide_activation(state: ClusterState, request: ConfigRequest) -> ActivateC
         return RejectConfig(request=request.id, reason="moved", because=ReasonCode.STALE_PLAN())
     if request.is_startup_offer and state.awaited_configs is None:
         return RejectConfig(request=request.id, reason="lost-race", because=ReasonCode.CONFIG_CHANGED())
+    # The check of handovers scans all services, so it runs once after staging instead of at every decision.
+    if obstacle := describe_temporary_obstacle(state, request) or (
+        staging.is_staged_on_all_members(state, request.id)
+        and describe_handover_conflict(state, request.cluster)
+    ):
+        return reject_for_now(request, obstacle)
     objection = (
+        (not request.is_startup_offer and _describe_missing_replicas(state, request.cluster))
+        or (not request.is_startup_offer and _describe_dropped_replica(state, request.cluster))
+        or ReasonCode.TEXT(text=explain_changed_keys(state.config, request.cluster))
+    )
+    if text := objection:
+        return RejectConfig(request=request.id, reason="invalid", because=text)
+    return ActivateConfig(request=request.id, because=ReasonCode.CONFIG_STAGED(version=proposed))
+
+
+def describe_temporary_obstacle(state: ClusterState, request: ConfigRequest) -> Reason:
+    """Return what in the cluster's present state prevents the activation of a valid configuration, or NO_REASON."""
+    return (
         _describe_nodeid_conflict(state, request.cluster)
         or ReasonCode.TEXT(
             text=describe_unmet_requirement(find_stored_feature_level(request.cluster, state.store), state)
@@ -96,18 +122,7 @@ def _decide_activation(state: ClusterState, request: ConfigRequest) -> ActivateC
         or describe_manual_start(state, request)
         or _describe_unarmed_victim(state, request.cluster)
         or ReasonCode.TEXT(text=describe_quorum_loss(state, request.cluster))
-        # This check scans all services, so it runs once after staging instead of at every decision.
-        or (
-            staging.is_staged_on_all_members(state, request.id)
-            and describe_handover_conflict(state, request.cluster)
-        )
-        or (not request.is_startup_offer and _describe_missing_replicas(state, request.cluster))
-        or (not request.is_startup_offer and _describe_dropped_replica(state, request.cluster))
-        or ReasonCode.TEXT(text=explain_changed_keys(state.config, request.cluster))
     )
-    if text := objection:
-        return RejectConfig(request=request.id, reason="invalid", because=text)
-    return ActivateConfig(request=request.id, because=ReasonCode.CONFIG_STAGED(version=proposed))
 
 
 def _describe_unarmed_victim(state: ClusterState, new: Cluster) -> Reason:

@@ -3,6 +3,7 @@
 Part of `decide`. See docs/dev/decisions/requires-quorum.md.
 """
 
+from standfast.cluster.config.update_policy import reject_for_now
 from standfast.cluster.fencing.fence_waivers import build_waiver, index_service_keys, read_waiver
 from standfast.cluster.proposal import Proposal, RejectConfig
 from standfast.cluster.state import ClusterState, ConfigRequest, HaltRequest
@@ -21,19 +22,15 @@ def guard_waiver_withdrawal(
     """Return the proposed `steps` of an update, unless it must be rejected, or must wait for the members' disks."""
     if not steps or isinstance(steps[0], RejectConfig):
         return steps
-    text = _describe_unfenced_holder(state, request.cluster)
+    text = describe_unfenced_holder(state, request.cluster)
     if not text and state.staging and (late := _list_unwritten_members(state, request.cluster)):
         if now_ms < state.staging.deadline_ms:
             return ()
         text = f"{', '.join(late)} could not store that fencing is required; check its disk with: standfast doctor"
-    return (
-        (RejectConfig(request=request.id, reason="invalid", because=ReasonCode.TEXT(text=text)),)
-        if text
-        else steps
-    )
+    return (reject_for_now(request, ReasonCode.TEXT(text=text)),) if text else steps
 
 
-def _describe_unfenced_holder(state: ClusterState, new: Cluster) -> str:
+def describe_unfenced_holder(state: ClusterState, new: Cluster) -> str:
     """Return which node may hold something under requires="quorum" that `new` protects by fencing, or ""."""
     promised = _list_withdrawn_promises(state, new)
     for nodeid, remedy in _index_possible_holders(state, new).items():

@@ -6,6 +6,7 @@ from standfast.cluster.explanation.order_waits import describe_order_wait
 from standfast.cluster.explanation.service_cause import convert_reason_to_cause
 from standfast.cluster.explanation.victim_text import describe_release_condition
 from standfast.cluster.fencing.fence_waivers import list_releasable_services, requires_fencing
+from standfast.cluster.fencing.service_release import index_stranded_services
 from standfast.cluster.impairment import describe_possible_delay, find_impairment_cause
 from standfast.cluster.roles.role_state import find_barrier
 from standfast.cluster.state import ClusterState
@@ -39,6 +40,7 @@ from standfast.wire.remedy_names import rename_commands
 NAMES_SHOWN = 5
 
 _index_handovers = cache_by_identity(Handovers)  # a status asks for each of thousands of services
+_index_stranded_services = cache_by_identity(index_stranded_services)
 
 
 def describe_handover_wait(record: ServiceRecord, state: ClusterState) -> WarningFields | None:
@@ -59,6 +61,17 @@ def describe_handover_wait(record: ServiceRecord, state: ClusterState) -> Warnin
                 f"{advise_on_failed_stop(holder, state)}"
             )
     return WarningFields(wait, "; ".join(clauses))
+
+
+def describe_stranding(record: ServiceRecord, state: ClusterState) -> WarningFields | None:
+    """Return which fencing a service with requires="quorum" needs before it can start or change; None if none."""
+    if not state.fence.victims or (nodeid := _index_stranded_services(state).get(record.name)) is None:
+        return None
+    node = state.name_of(nodeid)
+    return WarningFields(
+        f"{node} must be fenced first, because it is lost and may hold a new resource of this service",
+        f"let {node} rejoin, or power it off and run: standfast fence confirm {node}",
+    )
 
 
 def advise_on_failed_stop(record: ServiceRecord, state: ClusterState) -> str:
@@ -156,6 +169,8 @@ def assess_service_state(
         return Explanation(release_wait, has_blocker=True)
     if record.owner in context.victims and record.state is not ServiceState.FAILED:
         return Explanation(f"{state.name_of(record.owner)} is lost and must be fenced first")
+    if record.state is ServiceState.STARTED and (stranding := describe_stranding(record, state)):
+        return Explanation(f"it cannot change or restart: {stranding.text}", has_blocker=True)
     if impairment := find_impairment_cause(record, state):
         return Explanation(impairment.text, has_blocker=True)
     if (role_wait := _assess_role_wait(record, state, context)).text:

@@ -9,6 +9,7 @@ from standfast.alerting.node_problems import build_device_problem
 from standfast.alerting.problem_builder import build_remark_problem, build_warning
 from standfast.alerting.service_problems import build_unstable_service_problem
 from standfast.cluster.explanation.fencing_limit_status import list_fencing_limit_problems
+from standfast.cluster.explanation.lone_node_status import list_lone_node_problems
 from standfast.cluster.explanation.service_cause import convert_reason_to_cause
 from standfast.cluster.explanation.service_reason import describe_handover_wait
 from standfast.cluster.explanation.victim_text import describe_unstopped_services
@@ -21,7 +22,6 @@ from standfast.cluster.replication.replica import Session
 from standfast.cluster.rollout.rollout_state import list_rollout_warnings
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import FENCED, get_record
-from standfast.cluster.store.lone_updates import list_dropped_updates
 from standfast.conf.checks.resource_conflicts import find_resource_conflicts
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
 from standfast.conf.instances import get_configured_name
@@ -110,7 +110,7 @@ def list_status_warnings(session: Session, time_s: int) -> tuple[StatusWarning, 
         *_list_conflict_warnings(state.config),
         *_list_suspended_guest_warnings(state),
         *list_watchdog_warnings(state),
-        *_list_dropped_update_warnings(state),
+        *list_lone_node_problems(state),
         # Without quorum, no report reaches the state, so these would outlast their causes.
         *(() if session.quorate is False else _list_store_and_peer_warnings(state, session.me.nodeid)),
         *(
@@ -199,17 +199,6 @@ def _list_failed_fencings(state: ClusterState, time_s: int) -> Iterator[Problem]
                 name, failure.device, f"failed to fence {name}", failure.said, text
             )
             yield replace(problem, since_s=failure.at_s)
-
-
-def _list_dropped_update_warnings(state: ClusterState) -> Iterator[Problem]:
-    """Yield a warning for each configuration that a merge has replaced, until the next update."""
-    for node, version in list_dropped_updates(state):
-        warning = WarningFields(
-            f"its configuration version {version} was replaced, because both nodes were changed during a "
-            f"split-brain (it keeps a copy as /var/lib/standfast/versions/{version}.*conf)",
-            "repeat its changes with: standfast config edit",
-        )
-        yield build_warning(node, warning, topic="dropped-update")
 
 
 def _list_suspended_guest_warnings(state: ClusterState) -> Iterator[Problem]:

@@ -18,6 +18,7 @@ from standfast.cluster.state import GRACE_MS, ClusterState
 from standfast.fencing.domain import Victim, update_victim
 from standfast.ids import NodeId, ServiceName
 from standfast.services.state.failed_nodes import forget_departed_node
+from standfast.services.state.handover import Handovers
 from standfast.services.state.record import ServiceRecord, ServiceState, add_possible_host
 from standfast.services.state.transitions import mark_gone_from_node, update_state_dependent_fields
 from standfast.wire.reasons import EXPULSIONS, LAST_SEEN_STOPPING, NO_REASON, OWNER_LOST
@@ -88,6 +89,31 @@ def release_services(state: ClusterState, proposal: ReleaseServices) -> ClusterS
         services=tuple(release(record) if record.name in names else record for record in state.services),
         fence=update_victim(state.fence, replace(victim, is_released=True)),
     )
+
+
+def index_stranded_services(state: ClusterState) -> dict[ServiceName, NodeId]:
+    """Return the services with requires="quorum" that cannot start or change until a lost node is fenced, with that node.
+
+    The node's waiver lacks one of their resources, or they take a resource over from such a service or a fenced one.
+    """
+    stranded: dict[ServiceName, NodeId] = {}
+    for victim in state.fence.victims if has_quorum_services(state.config) else ():
+        if state.member(victim.nodeid) is not None:
+            continue
+        held = {record.name for record in state.services if victim.nodeid in record.may_run_on}
+        held.difference_update(list_releasable_services(state, victim.nodeid))
+        handovers = Handovers(state.services)
+        for record in state.services if held else ():
+            if (
+                not record.removed
+                and not requires_fencing(state.config, record.name)
+                and (
+                    record.name in held
+                    or any(holder.name in held for holder in handovers.find_holders(record))
+                )
+            ):
+                stranded.setdefault(record.name, victim.nodeid)
+    return stranded
 
 
 def revoke_releases(state: ClusterState, redefined: Collection[ServiceName]) -> ClusterState:

@@ -6,7 +6,11 @@ from itertools import islice
 from msgspec.structs import replace
 
 from standfast.cluster.config.renames import Renames, find_renames, rename_instance
-from standfast.cluster.explanation.service_reason import advise_on_failed_stop, describe_handover_wait
+from standfast.cluster.explanation.service_reason import (
+    advise_on_failed_stop,
+    describe_handover_wait,
+    describe_stranding,
+)
 from standfast.cluster.forecast.decision_plan import plan_decisions
 from standfast.cluster.forecast.planned_actions import (
     RESOURCES_CHANGED,
@@ -17,6 +21,7 @@ from standfast.cluster.forecast.planned_actions import (
 from standfast.cluster.forecast.request_forecast import RequestForecast
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState
+from standfast.cluster.store.lone_updates import list_inactive_updates
 from standfast.conf.instances import get_configured_name, get_copy_node, is_copy
 from standfast.ids import ServiceName
 from standfast.resources.builtin import AUXILIARY_TYPES
@@ -264,6 +269,21 @@ def _list_manual_steps(state: ClusterState, forecast: RequestForecast, renames: 
     for record in forecast.after.services:
         if record.owner is not None and (wait := describe_handover_wait(record, forecast.after)):
             yield f"{record.name} cannot start, change or fail over: it {wait.text}"
+        elif _is_changed(state, record) and (wait := describe_stranding(record, forecast.after)):
+            is_running = record.state is ServiceState.STARTED
+            effect = (
+                "keeps running unchanged, and cannot restart or fail over" if is_running else "cannot start"
+            )
+            yield f"{record.name} {effect}: {wait.text}"
+    for update in list_inactive_updates(state):
+        if update.version > state.config.config_version:
+            yield f"this update discards version {update.version} of {update.node}, which is not active"
+
+
+def _is_changed(state: ClusterState, later: ServiceRecord) -> bool:
+    """Return True if a record of the forecast belongs to a new or redefined service."""
+    record = state.service(later.name)
+    return record is None or record.definition != later.definition
 
 
 def _abbreviate_names(names: Sequence[str]) -> str:

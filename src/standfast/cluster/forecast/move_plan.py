@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
+from standfast.cluster.explanation.service_reason import describe_stranding
 from standfast.cluster.forecast.dry_run import DryRunCluster
 from standfast.cluster.forecast.planned_actions import (
     Action,
@@ -152,6 +153,9 @@ def _describe_move(
         warnings.append(loss)
     if obstacle := describe_obstacle(state, name, target):
         warnings.append(f"it cannot start on {target}: {obstacle}")
+    elif before and source and not target and (stranding := describe_stranding(before, state)):
+        obstacle = stranding.text
+        because = f"it will remain stopped: {obstacle}"
     if before and would_stop_cause_fencing(state, before):
         warnings.append(f"{source} is fenced if it cannot store the replication record")
     for warning in warnings:

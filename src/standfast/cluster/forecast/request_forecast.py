@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from standfast.cluster.attributes.facts import write_attribute
 from standfast.cluster.config.plan_staleness import compute_plan_fingerprint
+from standfast.cluster.fencing.service_release import index_stranded_services
 from standfast.cluster.forecast.assumed_attributes import assume_new_attributes
 from standfast.cluster.forecast.dry_run import DryRunCluster
 from standfast.cluster.forecast.planned_actions import PlannedAction, Trees
@@ -61,6 +62,12 @@ def forecast_request(
     obstacle = str(find_epoch_obstacle(state) or "a member is not responding; see: standfast status")
     if outcome is not None:
         obstacle = "" if outcome.code is Code.SUCCESS else str(outcome.text) or RESULTS[outcome.code]
+    elif (
+        not index_stranded_services(dry_run.state)
+        .keys()
+        .isdisjoint(action.service for action in dry_run.actions)
+    ):
+        obstacle = ""  # the request is carried out as far as the stop, and then waits for a fencing
     return RequestForecast(
         id=compute_plan_fingerprint(state),
         actions=tuple(dry_run.actions) if not obstacle else (),

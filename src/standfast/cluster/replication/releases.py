@@ -128,6 +128,7 @@ FIELDS_SINCE: dict[str, int] = {
     "LeaseRequested.plans": 6,
     "LeaseRequested.view_id": 6,
     "LeaseRequested.ages_ms": 6,
+    "SplitSummary.is_in_maintenance": 7,
     "ServiceRecord.attempted_on": 4,
     "ServiceRecord.failed_at_ms": 4,
     "ServiceRecord.awaited_nodes": 4,

@@ -20,7 +20,7 @@ from standfast.services.instance_index import index_instances
 from standfast.services.state import transitions
 from standfast.services.state.record import ServiceRecord, ServiceState, add_possible_host
 from standfast.services.state.sorted_records import upsert_record
-from standfast.wire.protocol_versions import REQUIRES_QUORUM_SINCE
+from standfast.wire.protocol_versions import LONE_NODE_SINCE, REQUIRES_QUORUM_SINCE
 from standfast.wire.reasons import ReasonCode
 
 
@@ -37,13 +37,14 @@ def summarize_split(state: ClusterState, me: NodeId) -> SplitSummary | None:
         started=sum(not one.requires_fencing and not is_copy(one.name) for one in started),
         has_fenced_dependent=not all(requires_fencing(config, name) for name in needed),
         left_to_peer=tuple(r.name for r in state.services if _is_left_to_peer(state, r, me)),
+        is_in_maintenance=state.maintenance is not None,
     )
 
 
 def list_spared_instances(state: ClusterState, me: NodeId, winner: SplitSummary) -> tuple[ServiceName, ...]:
     """Return the instances that the loser of a merge leaves running for its next daemon.
 
-    The winner has not started them, or `return_needed_services` settles which instance stays. They need nothing
+    The winner has not started them, or `return_released_services` settles which instance stays. They need nothing
     that stops.
     """
     if is_fenced_by_watchdog(state.config, me):  # that method relies on a node stopping its services
@@ -61,10 +62,10 @@ def list_spared_instances(state: ClusterState, me: NodeId, winner: SplitSummary)
     return tuple(sorted(spared))
 
 
-def return_needed_services(
+def return_released_services(
     state: ClusterState, nodeid: NodeId, running: Collection[ServiceName]
 ) -> ClusterState:
-    """Give a rejoining node back the released services without which it would stop one that requires fencing.
+    """Give a rejoining node back the released services that have started nowhere else, or that a fenced one needs.
 
     `running` is its inventory, which has been merged. The node that took such a service over stops its instance,
     unless its own dependents need it there, or an operator's request concerns it.
@@ -72,7 +73,9 @@ def return_needed_services(
     if state.protocol < REQUIRES_QUORUM_SINCE or not has_quorum_services(state.config):
         return state
     needed = _list_needed_services(state, _list_started_instances(state, nodeid))
-    for record in filter(None, map(state.service, sorted(needed.intersection(running)))):
+    for record in filter(None, map(state.service, sorted(running))):
+        if record.name not in needed and not _is_still_starting(state, record):
+            continue
         owner = record.owner
         if owner is None or owner == nodeid or record.frozen or (record.intent and record.intent.request):
             continue
@@ -90,10 +93,18 @@ def return_needed_services(
 def _is_left_to_peer(state: ClusterState, record: ServiceRecord, me: NodeId) -> bool:
     """Return True if this node does not run an instance, and is not about to take it over."""
     if me in record.may_run_on:
-        return False
+        return _is_still_starting(state, record)
     if requires_fencing(state.config, record.name):
         return bool(record.may_run_on)
-    return record.frozen or state.locked or not record.may_run_on
+    return record.frozen or state.locked or state.maintenance is not None or not record.may_run_on
+
+
+def _is_still_starting(state: ClusterState, record: ServiceRecord) -> bool:
+    """Return True if the takeover of an ordinary service has not finished, for example because its address is in use."""
+    service = index_instances(state.config).get(record.name)
+    if service is None or service.requires_fencing or service.clone or state.protocol < LONE_NODE_SINCE:
+        return False
+    return record.state is ServiceState.STARTING
 
 
 def _list_needed_services(

@@ -20,6 +20,7 @@ from standfast.ids import NodeId
 from standfast.membership.quorum import is_durable_majority
 from standfast.wire.protocol_versions import (
     CONTENT_SINCE,
+    LONE_NODE_SINCE,
     REQUIRES_QUORUM_SINCE,
     SERVES_ALONE_SINCE,
     SERVES_SINCE,
@@ -70,10 +71,12 @@ def open_view(session: Session, nodes: frozenset[NodeId]) -> Session:
         return replace(session, evicted=text) if lost else session
     is_pair = all(h.two_node and h.protocol >= REQUIRES_QUORUM_SINCE for h in announced)
     splits = {h.nodeid: h.split for h in announced if is_pair and h.split is not None}
+    ranks_maintenance = all(h.protocol >= LONE_NODE_SINCE for h in announced)
     # If two partitions both continued, the one with the later view had a majority that was unaware of the other.
     _, best = max(
         latest,
         key=lambda pair: (
+            ranks_maintenance and splits.get(pair[0], SplitSummary()).is_in_maintenance,
             splits.get(pair[0], SplitSummary()).has_fenced_dependent,  # the loser then offers a newer file
             _rank_lineage_by_config_version(pair[1], announced),
             splits.get(pair[0], SplitSummary()).started,

@@ -18,7 +18,7 @@ from standfast.cluster.replicas.replica_set import ReplicaSet
 from standfast.cluster.services.copy_checks import index_stale_secondaries, index_unserving_copies
 from standfast.cluster.services.failback_delay import index_membership_times_ms
 from standfast.cluster.services.readiness import index_obstacles
-from standfast.cluster.services.stop_obstacles import index_stop_obstacles
+from standfast.cluster.services.stop_obstacles import index_stop_obstacles, list_unmovable_instances
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.cluster.store.durable_store import LOST, MEMBER, Store, get_record
 from standfast.conf.model import Cluster
@@ -190,6 +190,7 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
         replica_obstacles={name: one.obstacle for name, one in state.replicas.items()},
         start_obstacle=find_epoch_obstacle(state),
         stop_obstacles=index_stop_obstacles(state),
+        unmovable=list_unmovable_instances(state) if victims else frozenset(),
         unserving_copies=unserving,
         fallback_copies=index_fallback_copies(state),
         node_obstacles=index_agent_shortages(state),

@@ -1,7 +1,8 @@
-"""Finds the started instances whose planned stop an impaired member would turn into a lasting outage."""
+"""Finds the started instances whose planned stop an impaired member or a lost node would turn into a lasting outage."""
 
 from collections.abc import Iterator
 
+from standfast.cluster.fencing.service_release import index_stranded_services
 from standfast.cluster.impairment import (
     STOPPING_STATES,
     has_failed_disk,
@@ -52,6 +53,18 @@ def index_stop_obstacles(state: ClusterState) -> dict[ServiceName, Reason]:
                     )
                     obstacles[record.name] = ReasonCode.TEXT(text=text)
     return obstacles
+
+
+def list_unmovable_instances(state: ClusterState) -> frozenset[ServiceName]:
+    """Return the instances whose stop would leave a running service with requires="quorum" waiting for a fencing."""
+    records = filter(None, map(state.service, index_stranded_services(state)))
+    stranded = {record.name for record in records if record.owner is not None and state.member(record.owner)}
+    return frozenset(
+        record.name
+        for record in (state.services if stranded else ())
+        if record.name in stranded
+        or any(dependent.name in stranded for dependent in list_stopping_dependents(state, record))
+    )
 
 
 def iter_record_obstacles(state: ClusterState) -> Iterator[tuple[ServiceRecord, Reason]]:

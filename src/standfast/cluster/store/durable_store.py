@@ -35,12 +35,14 @@ ROLLOUT = "rollout"  # JSON of the last rollout
 TOKENS = "tokens"  # the number of the last block of fencing tokens
 FENCED = "fenced"  # by node id: JSON of its last Fencing, until it is online again
 DISTRUST = "distrust"  # by "NODEID TARGET": JSON of the DeviceEvidence against a fence device
+DRILLED = "drilled"  # by "NODEID TARGET": the driver of the watchdog that has reset that node in a drill
 FIELDS = "fields"  # by service name: JSON of the stored fields of its ServiceRecord
 MEMBER = "member"  # by node id: the boot ID with which it is online, or LOST until it has been fenced
 JOINED = "joined"  # by node id: the Unix time at which it last became a member, for failback delays
 HANDOVERS = "handovers"  # JSON of stored_handovers.HandoverVersions
 STOP_ORDER = "stop-order"  # JSON of ClusterState.removed_edges
 LONE_UPDATE = "lone-update"  # by "NODE DIGEST": the config_version that one of two nodes acknowledged alone
+LONE_DECISION = "lone-decision"  # by node name: YES while only that node has stored some decision
 WAIVER = "waiver"  # by node name: JSON of its fence_waivers.Waiver
 BASELINE = "baseline"  # its version is the time at which the store was last rebuilt from the state
 

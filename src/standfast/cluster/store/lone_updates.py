@@ -1,18 +1,137 @@
-"""Remembers the configurations that one of two nodes acknowledged alone, so that a merge drops none silently.
+"""Remembers the changes that one of two nodes has acknowledged alone, until the other node has them too.
+
+With two nodes or a quorum device, a node that missed a change can start alone from its own disk. Such a change is
+therefore acknowledged with a warning, and the status shows it until it is on a second disk. Decisions merge by key.
+Configurations cannot, so the record of one that is not active remains, and no merge drops it silently.
 
 Part of `apply`. Source: docs/dev/decisions/requires-quorum.md.
 """
 
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.cluster.config.staging import get_target_config
 from standfast.cluster.fencing.fence_waivers import has_quorum_services
-from standfast.cluster.state import ClusterState, digest_document
-from standfast.cluster.store.durable_store import LONE_UPDATE, StoredRecord, get_record, select_kind
-from standfast.cluster.store.store_replication import write_record_if_changed
+from standfast.cluster.state import ClusterState, MemberStatus, digest_document
+from standfast.cluster.store.durable_store import (
+    CONFIG,
+    LONE_DECISION,
+    LONE_UPDATE,
+    YES,
+    StoredRecord,
+    decode_value,
+    get_record,
+    select_kind,
+)
+from standfast.cluster.store.store_replication import is_store_durable, write_record, write_record_if_changed
 from standfast.ids import NodeId
-from standfast.wire.protocol_versions import REQUIRES_QUORUM_SINCE
+from standfast.wire.protocol_versions import LONE_NODE_SINCE, REQUIRES_QUORUM_SINCE
 
 
-def record_lone_update(before: ClusterState, state: ClusterState) -> ClusterState:
-    """Record an operator's update that a lone node is distributing. Each update supersedes the known earlier ones."""
+class LoneUpdate(Struct, frozen=True):
+    """A configuration that a node has acknowledged alone."""
+
+    node: str
+    digest: str
+    version: int
+
+
+def is_lone_node(state: ClusterState) -> bool:
+    """Return True if the cluster has one member, and an absent node could start without it."""
+    return state.ballot.table.arbiter and len(state.members) == 1 and len(state.config.nodes) > 1
+
+
+def record_lone_decision(state: ClusterState) -> ClusterState:
+    """Note that a decision has just been stored. Each one renews the record, which tells the daemon to warn."""
+    if state.protocol < LONE_NODE_SINCE or not is_lone_node(state):
+        return state
+    record = StoredRecord(LONE_DECISION, state.name_of(state.members[0].nodeid), permanent=YES)
+    return write_record(state, record, confirm=False)
+
+
+def record_lone_updates(before: ClusterState, state: ClusterState) -> ClusterState:
+    """Record a configuration that a lone node is distributing, and clear the records that no longer apply."""
+    if state.protocol < LONE_NODE_SINCE:
+        return _record_protocol_6_update(before, state)
+    version, document = get_target_config(state)
+    is_offer = state.awaited_configs is not None and state.halt is None and before.halt is None
+    if document != get_target_config(before)[1] and not is_offer:
+        state = _clear_superseded_updates(before, state)
+        if is_lone_node(before) and is_lone_node(state):
+            state = _write_update(state, state.members[0].nodeid, document, version)
+    if not before.members:
+        state = _clear_update_edited_offline(state)
+    return _clear_shared_changes(before, state)
+
+
+def is_lone_update(state: ClusterState, nodeid: NodeId, document: str) -> bool:
+    """Return True if the node has acknowledged this configuration alone."""
+    return bool(get_record(state.store, LONE_UPDATE, _build_record_name(state, nodeid, document)).value)
+
+
+def get_lone_decision_record(state: ClusterState, nodeid: NodeId) -> StoredRecord:
+    """Return the record that has a value while only this node has stored some decision."""
+    return get_record(state.store, LONE_DECISION, state.name_of(nodeid))
+
+
+def list_inactive_updates(state: ClusterState) -> list[LoneUpdate]:
+    """Return the configurations that were acknowledged alone, and are still offered or have lost against another."""
+    updates = _list_updates(state)
+    if state.protocol < LONE_NODE_SINCE and len(updates) < 2:  # protocol 6 does not clear obsolete records
+        return []
+    return [update for update in updates if update.digest != digest_document(get_target_config(state)[1])]
+
+
+def _list_updates(state: ClusterState) -> list[LoneUpdate]:
+    updates = []
+    for record in select_kind(state.store, LONE_UPDATE):
+        if version := decode_value(record, int):
+            node, _, digest = record.name.rpartition(" ")
+            updates.append(LoneUpdate(node, digest, version))
+    return updates
+
+
+def _clear_superseded_updates(before: ClusterState, state: ClusterState) -> ClusterState:
+    """Clear the records that an operator's update supersedes. An offer that it overtakes has yet to be reported as lost."""
+    offering = {before.name_of(nodeid) for nodeid in before.awaited_configs or ()}
+    for update in _list_updates(state):
+        if update.node not in offering or update.version <= get_target_config(before)[0]:
+            state = _clear_update(state, update)
+    return state
+
+
+def _clear_update_edited_offline(state: ClusterState) -> ClusterState:
+    """Clear the founder's record of the last active version, if an operator has since raised the version of its file."""
+    last_active = decode_value(get_record(state.store, CONFIG), int)
+    for update in _list_updates(state):
+        is_own = update.node == state.name_of(state.begun_by)
+        if is_own and update.version == last_active and update.version < state.config.config_version:
+            state = _clear_update(state, update)
+    return state
+
+
+def _clear_shared_changes(before: ClusterState, state: ClusterState) -> ClusterState:
+    """Clear the records of the decisions and the active configuration once a second member has stored them."""
+    if len(state.members) < 2:
+        return state
+    decisions = [record for record in select_kind(state.store, LONE_DECISION) if record.value]
+    updates = [update for update in _list_updates(state) if update.version == state.config.config_version]
+    updates = [update for update in updates if update.digest == digest_document(state.document)]
+    if not decisions and not updates:
+        return state
+    if len(state.members) > len(before.members):
+        return replace(state, store_index=state.index)  # the merged store must be confirmed
+    if not is_store_durable(state) or any(m.status is not MemberStatus.ONLINE for m in state.members):
+        return state
+    for record in decisions:
+        state = write_record_if_changed(state, StoredRecord(LONE_DECISION, record.name))
+    for update in updates if state.distribution is None else ():
+        state = _clear_update(state, update)
+    return state
+
+
+def _record_protocol_6_update(before: ClusterState, state: ClusterState) -> ClusterState:
+    """Record an update as release 0.3.0 does: only with requires="quorum", and until the next update."""
     is_update = state.distribution is not None and state.awaited_configs is None and state.halt is None
     if not is_update or state.protocol < REQUIRES_QUORUM_SINCE:
         return state
@@ -22,24 +141,16 @@ def record_lone_update(before: ClusterState, state: ClusterState) -> ClusterStat
     is_alone = state.config.two_node and len(state.members) == 1
     if not is_alone or not (has_quorum_services(before.config) or has_quorum_services(state.config)):
         return state
-    name = _build_record_name(state, state.members[0].nodeid, state.document)
-    return write_record_if_changed(
-        state, StoredRecord(LONE_UPDATE, name, permanent=str(state.config.config_version))
-    )
+    return _write_update(state, state.members[0].nodeid, state.document, state.config.config_version)
 
 
-def is_lone_update(state: ClusterState, nodeid: NodeId, document: str) -> bool:
-    """Return True if the node acknowledged this configuration alone."""
-    return bool(get_record(state.store, LONE_UPDATE, _build_record_name(state, nodeid, document)).value)
+def _write_update(state: ClusterState, nodeid: NodeId, document: str, version: int) -> ClusterState:
+    name = _build_record_name(state, nodeid, document)
+    return write_record_if_changed(state, StoredRecord(LONE_UPDATE, name, permanent=str(version)))
 
 
-def list_dropped_updates(state: ClusterState) -> list[tuple[str, str]]:
-    """Return the node and the version of each configuration that has lost against one of the other node."""
-    records = [record for record in select_kind(state.store, LONE_UPDATE) if record.value]
-    if len(records) < 2:
-        return []
-    active = digest_document(state.document)
-    return [(r.name.rpartition(" ")[0], r.value) for r in records if not r.name.endswith(active)]
+def _clear_update(state: ClusterState, update: LoneUpdate) -> ClusterState:
+    return write_record_if_changed(state, StoredRecord(LONE_UPDATE, f"{update.node} {update.digest}"))
 
 
 def _build_record_name(state: ClusterState, nodeid: NodeId, document: str) -> str:

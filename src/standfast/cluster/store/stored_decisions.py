@@ -31,6 +31,7 @@ from standfast.cluster.store import renamed_services, stored_services
 from standfast.cluster.store.deleted_attributes import is_purge_due
 from standfast.cluster.store.durable_store import (
     ABSENT,
+    ATTRIBUTE,
     BASELINE,
     CONFIG,
     DRAIN,
@@ -46,9 +47,10 @@ from standfast.cluster.store.durable_store import (
     discard_expired,
     get_record,
     merge_stores,
+    select_kind,
 )
 from standfast.cluster.store.fencing_limit import update_fencing_limits
-from standfast.cluster.store.lone_updates import record_lone_update
+from standfast.cluster.store.lone_updates import record_lone_decision, record_lone_updates
 from standfast.cluster.store.restart_records import (
     RESTART_KINDS,
     record_restart_state,
@@ -72,6 +74,9 @@ def record_changes(before: ClusterState, state: ClusterState) -> ClusterState:
     """Update the store for what one log entry has changed."""
     if not state.store and min(before.protocol, state.protocol) < STORE_SINCE:
         return _rebuild_store(state)
+    has_new_attributes = before.store_index != state.store_index and (
+        select_kind(before.store, ATTRIBUTE) != select_kind(state.store, ATTRIBUTE)
+    )
     state = update_fencing_limits(before, state)
     is_reconfigured = before.config is not state.config
     if is_reconfigured:
@@ -80,6 +85,8 @@ def record_changes(before: ClusterState, state: ClusterState) -> ClusterState:
         )
     if before.requests and before.outcomes is not state.outcomes:
         state = _record_requests(before.requests, state)
+    if has_new_attributes:
+        state = record_lone_decision(state)
     if before.services is not state.services:
         state = stored_services.record_services(before, state)
     if (is_reconfigured or before.distribution is not None) and state.distribution is None:
@@ -94,7 +101,7 @@ def record_changes(before: ClusterState, state: ClusterState) -> ClusterState:
         state = _record_absences(state)
     elif state.halt or before.halt or before.distribution or before.protocol != state.protocol:
         state = record_nodes(state)
-    state = record_lone_update(before, record_waivers(before, state))
+    state = record_lone_updates(before, record_waivers(before, state))
     return record_restart_state(before, state)
 
 
@@ -211,6 +218,7 @@ def _record_requests(requests: tuple[OperatorRequest, ...], state: ClusterState)
         request = pending.get(outcome.request)
         if request is None or not should_store_request(request, outcome):
             continue
+        state = record_lone_decision(state)
         if isinstance(request, ServiceRequest):
             state = renamed_services.unfreeze_other_names(
                 stored_services.record_request(state, request), request

@@ -8,11 +8,13 @@ from msgspec.structs import replace
 
 from standfast.cluster.config.staging import describe_config_wait
 from standfast.cluster.entry import Request
+from standfast.cluster.explanation.lone_node_status import describe_lone_change
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replication.feature_level import describe_unsupported_config
 from standfast.cluster.replication.packed_entries import get_message_size_limit, pack_entry
 from standfast.cluster.replication.replica import find_common_protocol
 from standfast.cluster.state import ConfigRequest, HaltRequest, Outcome
+from standfast.cluster.store.lone_updates import is_lone_node, is_lone_update
 from standfast.conf.checks.nfs_servers import list_added_nfs_conflicts
 from standfast.conf.checks.resource_conflicts import list_added_conflicts
 from standfast.conf.checks.update import check_update, format_stale_version_error
@@ -182,9 +184,10 @@ class ConfigHandler:
             if isinstance(answer, config.Updated) and not is_startup_config:
                 for line in reloaded:
                     reply(Progress(line))
+                warnings = (self._describe_lone_update(document), *journals)
                 self._await_boot_server_copy(
                     lambda warning: reply(
-                        replace(answer, warning="\n".join(filter(None, (warning, *journals))))
+                        replace(answer, warning="\n".join(filter(None, (warning, *warnings))))
                     )
                 )
             else:
@@ -215,6 +218,13 @@ class ConfigHandler:
 
         reporter = self._tasks.create_task(report_waits())
         submit(lambda number: replace(request, id=number), finish)
+
+    def _describe_lone_update(self, document: str) -> str:
+        """Return a warning if only this node of two has stored a configuration, or else ""."""
+        state = self._get_participant().session.state
+        if state is None or not is_lone_node(state) or not is_lone_update(state, self._me, document):
+            return ""
+        return describe_lone_change(state).text
 
     def _await_boot_server_copy(self, callback: Callable[[str], None]) -> None:
         """Call back with "" once the new configuration would survive a power failure, or with a warning."""
@@ -323,6 +333,8 @@ class ConfigHandler:
             when_left(reply)
             what = "the cluster stack" if keeps_services else "all services and nodes"
             reply(Progress(f"version {proposed} is stored on every member; stopping {what}"))
+            if warning := self._describe_lone_update(document):
+                reply(Progress(f"Warning: {warning}"))
             self._await_boot_server_copy(lambda text: reply(Progress(f"Warning: {text}")) if text else None)
 
         self._submit_update(request, reply, submit, settle)

@@ -30,6 +30,14 @@ def find_failing_starts(
 
     Placement prefers ready nodes. If a target is not ready, the others therefore check, and `predict` is asked again.
     """
+    moves = tuple(moves)
+    if stranded := [move for move in moves if move.source and move.target is None and move.obstacle]:
+        return {
+            get_configured_name(move.service): replace_unprintable(
+                f"{shorten_service_name(get_configured_name(move.service))} could not start again: {move.obstacle}"
+            )
+            for move in stranded
+        }
     running = {row.name for row in status.services or () if row.state == "started"}
     checked = {row.service for row in status.readiness}
     names = {name for name in running if get_configured_name(name) in checked}

@@ -34,7 +34,10 @@ def review_planned_stop(
     """Return the proposal, unless it is a planned stop whose start cannot follow.
 
     A requested stop is then refused. Any other is dropped, and the scheduler proposes it again after the repair.
+    A service that would wait for a fencing makes no optional move; the commands check the moves that they request.
     """
+    if record.name in context.unmovable and _is_optional_stop(record, proposal, context):
+        return None
     if not context.has_obstacles or record.state is not ServiceState.STARTED or record.owner is None:
         return proposal
     if isinstance(proposal, ChangeCopy):
@@ -139,6 +142,15 @@ def _would_displace(record: ServiceRecord, target: NodeId | None, context: Sched
     if target is None or (constraints := build_constraints(record.name, context.placement)) is None:
         return False
     return constraints.fit_nodes(record.name, (target,))[target].displaces
+
+
+def _is_optional_stop(
+    record: ServiceRecord, proposal: ServiceProposal | None, context: SchedulerContext
+) -> bool:
+    """Return True if the proposal begins a failback of an instance that could also keep running."""
+    if not isinstance(proposal, Stop) or proposal.intent.goal is not Goal.FAILBACK or record.owner is None:
+        return False
+    return record.state is ServiceState.STARTED and not must_stop(record, record.owner, context)
 
 
 def _is_optional_move(record: ServiceRecord, intent: Intent, context: SchedulerContext) -> bool:

@@ -50,6 +50,7 @@ class SchedulerContext(Struct, frozen=True, kw_only=True):
     ] = {}  # why no copy of a replicated clone is safe to promote
     start_obstacle: Reason = NO_REASON  # why services can start only where they have just run
     stop_obstacles: Mapping[ServiceName, Reason] = {}  # why a stop would cause a lasting outage
+    unmovable: frozenset[ServiceName] = frozenset()  # after a stop, they or a dependent would await a fencing
     node_obstacles: Mapping[NodeId, Reason] = {}  # why a node can start nothing
     fallback_copies: Mapping[ServiceName, str] = {}  # why each runs with earlier configuration files
     unserving_copies: Mapping[

@@ -434,7 +434,7 @@ class Move(Struct, frozen=True, kw_only=True):
     because: str = ""
     keeps_running: bool | None = None  # it stays or is live-migrated; None from an earlier release
     is_redundant: bool = False  # it stops, but its clone continues in the same role on other nodes
-    obstacle: str = ""  # why its start on `target` is expected to fail; `because` includes it
+    obstacle: str = ""  # why it is not expected to start again; `because` includes it
     loss: str = ""  # the data that a primary would lose; `because` includes it
 
 

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from msgspec.structs import replace
 
 from standfast.cluster.entry import Entry
+from standfast.cluster.explanation.lone_node_status import describe_pending_offer
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.participant_events import Event, HealthChecked
 from standfast.decoding import collapse_to_line
@@ -270,6 +271,7 @@ class HealthSubsystem(Subsystem):
         yield Check.ALERT_SERVICE, self._alert_service.warning
         yield Check.DNS, self._addresses.warning
         yield Check.CONFIG_DRIFT, self._drift.warning
+        yield Check.CONFIG_PENDING, describe_pending_offer(self._dispatcher.participant)
 
     def _build_probe_context(self) -> ProbeContext:
         session = self._dispatcher.participant.session
