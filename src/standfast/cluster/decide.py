@@ -297,19 +297,22 @@ def _propose_fencing(
 ) -> tuple[Proposal, ...]:
     """Propose fencing attempts, first from this node and after a failure from the other online members in turn.
 
+    A leaving member has the last turn: its leave may be waiting for this fencing, and only it may reach the device.
     A victim that has returned and may join receives its snapshot instead of being fenced.
     """
     if not state.fence.victims:
         return ()
     able = [
-        m.nodeid
+        m
         for m in state.members
-        if m.status is MemberStatus.ONLINE and state.fence.victim(m.nodeid) is None and not m.leaving
+        if m.status is MemberStatus.ONLINE
+        and state.fence.victim(m.nodeid) is None
+        and m.nodeid not in state.ballot.leaving
     ]
-    if not able:
+    if all(map(_is_leaving, able)):
         return ()
     returning = {joiner.nodeid for joiner in list_joiners(state, view)}
-    fencers = tuple(sorted(able, key=lambda nodeid: (nodeid != me, nodeid)))
+    fencers = tuple(m.nodeid for m in sorted(able, key=lambda m: (m.leaving, m.nodeid != me, m.nodeid)))
     proposals = fencing.propose_fencing(state.fence, state.config.nodes, fencers, now_ms)
     proposals = tuple(proposal for proposal in proposals if _should_attempt_fencing(state, proposal.nodeid))
     return tuple(proposal for proposal in proposals if proposal.nodeid not in returning)
