@@ -61,8 +61,10 @@ from standfast.cluster.services.scheduler_input import (
     update_context_cache,
 )
 from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.cluster.store.departure_marks import is_storing_mark
 from standfast.cluster.store.fencing_limit import find_caused_fencing, find_next_recovery_ms
 from standfast.cluster.vote_requests import decide_vote_request
+from standfast.conf.fencing.self_fencing import uses_self_fencing
 from standfast.fencing import domain as fencing
 from standfast.ids import NodeId
 from standfast.services.defects import SCHEDULING, DefectBoundary
@@ -463,6 +465,7 @@ def _propose_vote_removals(state: ClusterState) -> tuple[RemoveVotes, ...]:
         and m.removing
         and m.nodeid not in state.ballot.leaving
         and not may_still_run_services(state, m.nodeid)
+        and not (uses_self_fencing(state.config) and is_storing_mark(state, m))
     )
 
 

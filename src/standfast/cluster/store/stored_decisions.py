@@ -29,6 +29,7 @@ from standfast.cluster.state import (
 )
 from standfast.cluster.store import renamed_services, stored_services
 from standfast.cluster.store.deleted_attributes import is_purge_due
+from standfast.cluster.store.departure_marks import record_departures
 from standfast.cluster.store.durable_store import (
     ABSENT,
     ATTRIBUTE,
@@ -102,7 +103,7 @@ def record_changes(before: ClusterState, state: ClusterState) -> ClusterState:
     elif state.halt or before.halt or before.distribution or before.protocol != state.protocol:
         state = record_nodes(state)
     state = record_lone_updates(before, record_waivers(before, state))
-    return record_restart_state(before, state)
+    return record_restart_state(before, record_departures(before, state))
 
 
 def should_store_request(request: OperatorRequest, outcome: Outcome) -> bool:
