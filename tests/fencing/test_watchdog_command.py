@@ -107,8 +107,8 @@ def test_status_and_maintenance_mode_say_what_a_lease_cannot_promise(cluster: Cl
     assert remedy not in cluster.run("standfast status --summary")
 
     (warning,) = json.loads(cluster.run("standfast cluster maintenance on --json"))["warnings"]
-    assert "a node that loses quorum stops its services" in warning
-    assert "watchdog fencing stays active" in cluster.run("standfast status --summary")
+    assert "a node that loses quorum still stops its services" in warning
+    assert "its watchdog can reset it" in cluster.run("standfast status --json")
     cluster.lab.freeze("vapp3")
     cluster.wait_for(lambda status: any(node.victim for node in status.nodes))
     refusal = cluster.lab.node("vapp2").run(("standfast", "fence", "node", "vapp3", "--yes"))

@@ -11,7 +11,7 @@ from standfast.agents.postgresql import progress, standby
 from standfast.cluster.services import stop_retries
 from standfast.cluster.state import GRACE_MS
 from standfast.cluster.store.fencing_limit import RECOVERED_AFTER_S
-from standfast.conf.corosync.timers import compute_detection_delay
+from standfast.conf.corosync.timers import WITHDRAWAL_CHECKS, compute_detection_delay
 from standfast.conf.fencing import self_fencing
 from standfast.conf.load import load_cluster
 from standfast.conf.model import Cluster
@@ -23,7 +23,6 @@ from standfast.engine.corosync.heartbeats import TURNS_MISSED_MAX
 from standfast.fencing.power_probe import SILENT_PINGS
 from standfast.linux.disk_space import HUNG_S
 from standfast.node import watchdog
-from standfast.node.corosync.knet_links import CONFIRMATIONS_MIN
 from standfast.node.daemon.liveness import GRACE_TIMEOUTS
 from standfast.node.daemon.storage.dlm_subsystem import WITHDRAWAL_S_MAX
 from standfast.node.fencing.device_checks import POWER_DOWN_S
@@ -155,7 +154,7 @@ def _list_withdrawals() -> Iterator[Row]:
     yield (
         "A node reaches only some members",
         action,
-        f"{CONFIRMATIONS_MIN} checks, a token timeout apart",
+        f"{WITHDRAWAL_CHECKS} checks, a token timeout apart",
         "token",
     )
     yield (
@@ -168,7 +167,8 @@ def _list_withdrawals() -> Iterator[Row]:
     yield "A node has stale DLM locks, or `dlm_controld` has exited", action, "at once", ""
     unit = (ROOT / "systemd/standfastd.service").read_text()
     watchdog_s = int(unit.partition("\nWatchdogSec=")[2].split()[0])
-    yield "The daemon does not report to systemd", "restart the daemon", f"{watchdog_s} s", "WatchdogSec"
+    delay = f"{watchdog_s} s, or the stall tolerance plus {watchdog_s // 2} s if that is longer"
+    yield "The daemon does not report to systemd", "restart the daemon", delay, "WatchdogSec"
 
 
 def _list_fencings() -> Iterator[Row]:
@@ -226,8 +226,8 @@ def _list_fencings() -> Iterator[Row]:
     yield (
         "A node is fenced by disk, or loses its lease (opt-in)",
         reset,
-        f"a watchdog timeout of {self_fencing.WATCHDOG_S_MIN} s; a lease lasts {self_fencing.DISK_LEASE_MS / 1000:g} s",
-        "watchdog_timeout",
+        f"a watchdog timeout of {self_fencing.WATCHDOG_S_MIN} s, once the lease has expired",
+        "watchdog_timeout lease_margin",
     )
     yield (
         "A fence device reports a running node as off",

@@ -28,7 +28,7 @@ from standfast.wire.acknowledgements import (
 from standfast.wire.boot_receipt import RAM_ONLY
 from standfast.wire.control.fencing import FenceReport
 from standfast.wire.control.full_stop import FullStop, StopPhase
-from standfast.wire.control.maintenance import MAINTENANCE_NOTE, WATCHDOG_CAVEAT, has_watchdog_leases
+from standfast.wire.control.maintenance import MAINTENANCE_NOTE, find_watchdog_caveat
 from standfast.wire.control.protocol import NodeState, NodeStatus, Status
 from standfast.wire.health import (
     ADVISORY,
@@ -202,8 +202,8 @@ def _find_cluster_problems(status: Status) -> Iterator[Problem]:
             risk="services are not monitored or recovered, and no node is fenced",
             remedy=Remedy(RemedyOperation.END_MAINTENANCE.value),
         )
-        if has_watchdog_leases(status.storage):
-            problem = add_effects(problem, (), (WATCHDOG_CAVEAT.problem,))
+        if caveat := find_watchdog_caveat(status.storage):
+            problem = add_effects(problem, (), (caveat.problem,))
         if status.maintenance.purpose:  # `cluster maintenance off` would be refused
             cause = f"a change has not finished ({status.maintenance.purpose})"
             advice = "wait for it, or repeat its command there if it has failed or was interrupted"

@@ -10,12 +10,11 @@ from standfast.operations.daemon_client import describe_unexpected_response, ext
 from standfast.operations.operation import Context
 from standfast.text import replace_unprintable
 from standfast.wire.control.maintenance import (
-    WATCHDOG_CAVEAT,
     ChangeMaintenance,
     MaintenanceAction,
     MaintenancePlan,
     describe_exit_obstacle,
-    has_watchdog_leases,
+    find_watchdog_caveat,
 )
 from standfast.wire.control.protocol import Acknowledged, Answer, Failure, GetStatus, Status
 from standfast.wire.legacy.warnings import decode_fields
@@ -33,8 +32,8 @@ class EnterMaintenance(Struct, frozen=True):
     def plan(self, context: Context) -> bool:
         """Return True if the mode is off. Warn if the nodes reset themselves, which the mode does not prevent."""
         status = fetch_status(context)
-        if has_watchdog_leases(status.storage):
-            context.reporter.warn(WATCHDOG_CAVEAT.text)
+        if caveat := find_watchdog_caveat(status.storage):
+            context.reporter.warn(caveat.text)
         return status.maintenance is None
 
     def execute(self, context: Context, plan: bool) -> bool:

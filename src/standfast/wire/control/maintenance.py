@@ -13,11 +13,6 @@ MAINTENANCE_NOTE = (
     "maintenance mode: services are not monitored or recovered, and no node is fenced; "
     "end it with: standfast cluster maintenance off"
 )
-WATCHDOG_CAVEAT = WarningFields(
-    "watchdog fencing stays active in maintenance mode: a node that loses quorum stops its services and can be "
-    "reset, and nothing restarts them",
-    "for work on the network, first run outside this mode: standfast fence watchdog disable",
-)
 
 
 class Maintenance(Struct, frozen=True):
@@ -109,6 +104,17 @@ def describe_exit_obstacle(differences: tuple[Difference, ...], *, force: bool) 
     return ""
 
 
-def has_watchdog_leases(storage: Iterable[NodeStorage]) -> bool:
-    """Return True if a node of the status reports a watchdog that fencing relies on, so that WATCHDOG_CAVEAT applies."""
-    return any(item.kind == StorageKind.WATCHDOG for report in storage for item in report.items)
+def find_watchdog_caveat(storage: Iterable[NodeStorage]) -> WarningFields | None:
+    """Return what maintenance mode cannot promise if the storage reports show that the nodes fence themselves."""
+    kinds = {item.kind for report in storage for item in report.items}
+    if StorageKind.WATCHDOG not in kinds:
+        return None
+    problem = "a node that loses quorum still stops its services, and its watchdog can reset it"
+    if StorageKind.FENCE_DISK in kinds:
+        return WarningFields(
+            problem, "before work on the network, stop the cluster with: standfast cluster stop"
+        )
+    return WarningFields(
+        problem,
+        "before work on the network, run this outside maintenance mode: standfast fence watchdog disable",
+    )
