@@ -26,7 +26,14 @@ from tests.torture.judge import Violation
 from tests.torture.postgresql.workload import find_bindir
 from tests.torture.seeds import open_trial, run_rounds
 from tests.torture.trial import Interrupted
-from tests.torture.workload import DATABASE_KINDS, OCF_PROVIDERS, PROGRAMS, Variant, list_combinations
+from tests.torture.workload import (
+    DATABASE_KINDS,
+    LEASE_WORKLOADS,
+    OCF_PROVIDERS,
+    PROGRAMS,
+    Variant,
+    list_combinations,
+)
 
 from standfast.linux import kernel_calls
 
@@ -42,6 +49,7 @@ MODES = {
     "postgresql-hangs": "like --postgresql, and make the database's disks and processes hang",
     "probe": "turn the power probe on, and cut the power more often",
     "requires-quorum": "mix services with and without requires=quorum, and change them while fencing is impossible",
+    "watchdogs": "fence by watchdog leases alone, and begin each round with a fault that matters for leases",
 }
 OCF_KINDS = ("clones", "commands")
 
@@ -114,6 +122,8 @@ class Campaign:
                 f" {counts['row']} acknowledged rows, {counts['kept slot']} kept slots,"
                 f" {counts['wrong edit']} wrong edits, {counts['restore']} restores"
             )
+        if "watchdogs" in modes:
+            results += f", {counts['lease scenario']} lease scenarios, {counts['reset']} resets"
         if "requires-quorum" in modes:
             results += (
                 f", {counts['failover']} failovers without fencing, {counts['overlap']} permitted overlaps"
@@ -230,8 +240,13 @@ def _parse_options() -> argparse.Namespace:
             parser.error(f"--only {part} does not apply to the rounds of --hosts")
     if "disks" in options.modes and all(one != "disks" for _, one in list_combinations(options.modes)):
         parser.error("--commands needs power fencing; add another workload for --disks")
-    if {"hosts", "requires-quorum"} <= set(options.modes):
-        parser.error("--requires-quorum does not apply to the rounds of --hosts")
+    if "watchdogs" in options.modes and all(
+        name != "watchdogs" for _, name in list_combinations(options.modes)
+    ):
+        parser.error(f"--watchdogs needs one of the workloads --{', --'.join(LEASE_WORKLOADS)}")
+    for mode in ("requires-quorum", "watchdogs"):
+        if {"hosts", mode} <= set(options.modes):
+            parser.error(f"--{mode} does not apply to the rounds of --hosts")
     options.minutes = options.minutes or (math.inf if options.seeds else 10)
     return options
 

@@ -28,6 +28,7 @@ class Causes:
         self.has_ended_standby = False  # so the services that left that node may return
         self.links: set[frozenset[str]] = set()  # that are cut now
         self._cut_off: set[str] = set()  # nodes that the cuts may have left outside the quorum
+        self._cut_links: set[frozenset[str]] = set()  # that were cut at any time in this round
         self._warnings: dict[tuple[str, str], float] = {}  # by check and node: when the excuse ends
 
     @property
@@ -41,6 +42,7 @@ class Causes:
         for names in (self.faulty, self.unpowered, self.blocking, self.vacated, self.services, self._cut_off):
             names.clear()
         self.diskless.clear()
+        self._cut_links.clear()
         self.has_ended_standby = False
         self._warnings = {key: min(until_s, now_s + LINGER_S) for key, until_s in self._warnings.items()}
 
@@ -49,6 +51,7 @@ class Causes:
         if self.links:
             excluded = frozenset.intersection(*self.links) or self.nodes
             self._cut_off |= excluded
+            self._cut_links |= self.links
             self.allow_warnings((Check.NETWORK, Check.NETWORK_PATH), excluded)
 
     def note_command(self, node: str, text: str) -> None:
@@ -85,6 +88,19 @@ class Causes:
             raise Violation(f"pointless fencing: {fencer} is in standby, and fenced {victim}, which was on")
         self.faulty.add(victim)
 
+    def check_reset(self, node: str) -> None:
+        """Raise Violation unless the node, which only a lease keeps alive, had a reason to lose it."""
+        if not self.may_lose_lease(node):
+            raise Violation(f"needless reset: {node} had no fault, and a majority was within its reach")
+
+    def may_lose_lease(self, node: str) -> bool:
+        """Return True if the node had a fault, or too many others had one. A single cut link costs only one of its ends."""
+        failed = self.faulty | self.blocking
+        exclusions = [{end} for end in self._cut_off] if len(self._cut_links) == 1 else [self._cut_off]
+        return node in failed | self._cut_off or any(
+            self._is_majority_lost(node, failed | excluded) for excluded in exclusions
+        )
+
     def check_interruption(self, service: str, node: str, affected: Collection[str]) -> None:
         """Raise Violation unless the service is among the `affected` ones, or its node had to give it up."""
         if not (service in affected or node in self.lost | self.vacated or self._may_lack_quorum(node)):
@@ -102,4 +118,7 @@ class Causes:
             raise Violation(f"false alarm: nothing explains the {warning.check} warning of {warning.line}")
 
     def _may_lack_quorum(self, node: str) -> bool:
-        return len(self.nodes) > 2 and self.nodes - {node} <= self.lost
+        return len(self.nodes) > 2 and self._is_majority_lost(node, self.lost)
+
+    def _is_majority_lost(self, node: str, absent: set[str]) -> bool:
+        return 2 * len(absent - {node}) >= len(self.nodes)

@@ -22,9 +22,9 @@ class Decision:
 
 
 class Expectations:
-    def __init__(self, services: Services) -> None:
-        self.versions = {1: services}  # each one under which a server may be running
-        self.acknowledged = 1
+    def __init__(self, services: Services, version: int = 1) -> None:
+        self.versions = {version: services}  # each one under which a server may be running
+        self.acknowledged = version
         self.decisions: dict[tuple[str, str], Decision] = {}  # by flag and subject
 
     @property

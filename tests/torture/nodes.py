@@ -2,6 +2,7 @@
 
 import copy
 import os
+import re
 import signal
 import socket
 import struct
@@ -12,6 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from subprocess import CompletedProcess
+from xml.etree import ElementTree
 
 from msgspec.structs import replace
 from tests.console.browser import Browser, signed_in
@@ -22,9 +24,11 @@ from tests.support.daemon_calls import status_at
 from tests.torture.causes import Causes
 from tests.torture.workload import OCF_PROVIDERS, PROGRAMS, Variant, Workload
 
+from standfast.conf.fencing.self_fencing import SelfFencingPlan, find_plan
+from standfast.conf.load import load
 from standfast.devtools.simulation.config.structural_edits import Services
 from standfast.lab.client_protocol import DiskState
-from standfast.lab.cluster import Lab, LabOptions
+from standfast.lab.cluster import Lab, LabOptions, wait_until_ready
 from standfast.lab.console import start_console
 from standfast.lab.layout import COROSYNC_DAEMON
 from standfast.wire.control.protocol import Status
@@ -61,6 +65,10 @@ class Nodes(ABC):
 
     def set_disk_state(self, node: str, state: DiskState, disk: int | None) -> None:
         raise NotImplementedError("only the lab has shared disks")
+
+    def collect_resets(self) -> list[str]:
+        """Return the nodes that a watchdog has reset since the last call. Only the lab has watchdogs."""
+        return []
 
     def cut_link(self, one: str, other: str) -> None:
         """Drop all traffic between two nodes, also after they have rebooted."""
@@ -110,6 +118,7 @@ class LabNodes(Nodes):
         self.causes = Causes(names)
         self.lab = lab
         self.power = lab.place.power_socket
+        self._log_offsets = dict.fromkeys(names, 0)
 
     def run_command(self, node: str, *words: str) -> CompletedProcess[str]:
         return self.lab.node(node).run(words, timeout_s=COMMAND_TIMEOUT_S)
@@ -122,6 +131,32 @@ class LabNodes(Nodes):
 
     def set_disk_state(self, node: str, state: DiskState, disk: int | None) -> None:
         self.lab.set_disk_state(node, state, disk)
+
+    def collect_resets(self) -> list[str]:
+        nodes = []
+        for node, offset in self._log_offsets.items():
+            with self.lab.place.log(node).open("rb") as log:
+                log.seek(offset)
+                lines = log.read().rpartition(b"\n")[0]
+            self._log_offsets[node] += len(lines)
+            nodes += [node for _ in re.finditer(rb"lab: \S+ is reset: ", lines)]
+        return nodes
+
+    def enable_watchdogs(self, node: str) -> dict[str, str]:
+        """Enable watchdog fencing as an operator does, and return the attributes of the new fence device."""
+        obstacle = wait_until_ready(self.lab, COMMAND_TIMEOUT_S)
+        assert not obstacle, obstacle
+        result = self.run_command(node, "standfast", "fence", "watchdog", "enable", "--yes")
+        assert result.returncode == 0, result
+        (device,) = ElementTree.parse(self._locate_configuration(node)).iter("fencedevice")
+        return device.attrib
+
+    def read_lease_plan(self, node: str) -> SelfFencingPlan:
+        """Return the timeouts of watchdog fencing that follow from the node's cluster.conf."""
+        cluster = load("cluster.conf", self._locate_configuration(node).read_bytes()).cluster
+        plan = find_plan(cluster, cluster.nodes[0].nodeid)
+        assert plan is not None
+        return plan
 
     def initialize_disks(self, variant: Variant) -> None:
         commands = [
@@ -139,6 +174,9 @@ class LabNodes(Nodes):
             self.lab.place.get_machine_root(node) / "var/log/cluster/standfastd.log",
         )
         return "".join(file.read_text(errors="replace") for file in files if file.exists())
+
+    def _locate_configuration(self, node: str) -> Path:
+        return self.lab.place.get_machine_root(node) / "etc/cluster/cluster.conf"
 
     def _locate_socket(self, node: str) -> Path:
         return self.lab.place.control_socket(node)
@@ -191,15 +229,18 @@ class SystemdNodes(Nodes):
 def boot_nodes(
     workload: Workload, services: Services, log: Callable[[str], None], *, console: bool
 ) -> Iterator[Nodes]:
-    """Boot a cluster with these services as version 1, and remove it when the block ends.
+    """Boot a cluster with these services, and remove it when the block ends.
 
     Only the lab can have a console.
     """
     if not workload.variant.systemd:
         directory = workload.directory.with_name("lab")
-        config = workload.write_configuration(1, services, directory / "power.sock")
+        config = workload.write_configuration(
+            workload.variant.first_version, services, directory / "power.sock"
+        )
         disks = len(workload.variant.disks) + len(workload.variant.own_disks)
         options = LabOptions(directory=directory, config=config, corosync=True, disks=disks, agents=console)
+        options = replace(options, watchdogs=workload.variant.watchdogs)
         daemon = (sys.executable, *COROSYNC_DAEMON)
         if workload.variant.hosts:
             daemon = (sys.executable, "-P", f"{workload.directory}/impairable-daemon", *COROSYNC_DAEMON[2:])
@@ -210,6 +251,8 @@ def boot_nodes(
         with Lab.up(options) as lab:
             nodes = LabNodes(lab, workload.variant.nodes)
             nodes.initialize_disks(workload.variant)
+            if workload.variant.watchdogs:
+                workload.watchdog_device = nodes.enable_watchdogs(workload.variant.nodes[0])
             if console:
                 nodes.console = signed_in(directory / "console", [start_console(lab)])
             yield nodes

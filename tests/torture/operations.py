@@ -162,7 +162,7 @@ def cold_start(trial: Trial, rng: Random) -> None:
 def cut_links(trial: Trial, rng: Random) -> None:
     """Isolate a node or cut one of its links, sometimes while the fence device is unavailable."""
     node, *others = rng.sample(trial.names, len(trial.names))
-    if rng.random() < 0.4 and not trial.workload.variant.disks:
+    if rng.random() < 0.4 and not trial.workload.variant.is_self_fencing:
         inject_fault(trial, "fencing", "outage")
     for other in rng.choice((others, others, others[:1])):
         trial.log(f"cut the link between {node} and {other}")

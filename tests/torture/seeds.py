@@ -7,13 +7,13 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from random import Random
 from threading import Event
 from typing import NamedTuple
 
-from tests.torture import disk_faults
+from tests.torture import disk_faults, lease_faults
 from tests.torture.clones import operations as clone_operations
 from tests.torture.clones import trial as clone_trial
 from tests.torture.clones.policy import CloneWorkload
@@ -60,7 +60,6 @@ class Kind(NamedTuple):
     await_recovery: Callable[[Trial], None] | None = None  # if a node can be held lost but not fenced
 
 
-@contextmanager
 def open_trial(
     seed: int,
     counts: Counter[str],
@@ -69,15 +68,39 @@ def open_trial(
     *modes: str,
     parent: str = "/tmp",
     console: bool = False,
+) -> AbstractContextManager[Trial]:
+    """Call `boot_trial` for the kind of cluster that the seed has in these modes."""
+    variant = Variant.from_seed(seed, *modes)
+    return boot_trial(
+        variant,
+        get_kind(variant),
+        seed,
+        counts=counts,
+        interrupt=interrupt,
+        echo=echo,
+        parent=parent,
+        console=console,
+    )
+
+
+@contextmanager
+def boot_trial(
+    variant: Variant,
+    parts: Kind,
+    seed: int,
+    *,
+    counts: Counter[str],
+    interrupt: Event,
+    echo: Callable[[str], None],
+    parent: str = "/tmp",
+    console: bool = False,
 ) -> Iterator[Trial]:
-    """Boot the seed's cluster in a directory below `parent`, and wait for its servers.
+    """Boot a cluster in a directory below `parent`, and wait for its servers.
 
     A Violation leaves the block with the sequence as a note, and with the logs kept in a directory below /tmp.
     """
     transcript = Transcript(echo)
     with tempfile.TemporaryDirectory(prefix="sf-torture-", dir=parent) as directory:
-        variant = Variant.from_seed(seed, *modes)
-        parts = get_kind(variant)
         workload = parts.workload(Path(directory, "shared"), variant)
         services = workload.create_services(Random(seed))
         transcript.add_line(f"{workload.variant}; {workload.describe_services(services)}")
@@ -179,6 +202,10 @@ def run_rounds(
         if variant.power_probe:
             trial.nodes.run_command(trial.names[0], "standfast", "fence", "check")  # proves the device
         trial.causes.begin_round(time.monotonic())
+        if variant.watchdogs:
+            lease_faults.run_scenario(trial, seed, number)
+            kind.await_recovery(trial)
+            trial.causes.begin_round(time.monotonic())
         if variant.hosts:
             host_operations.run_round(kind.operator, trial, seed, number)
         else:
@@ -195,11 +222,12 @@ def run_rounds(
 def _run_fixed_scenarios(trial: Trial, recover: Callable[[Trial], None], seed: int, number: int) -> None:
     """Run the scenarios that are due after this round, each on a recovered cluster."""
     has_disks, is_default = bool(trial.workload.variant.disks), recover is await_recovery
+    has_device = not trial.workload.variant.is_self_fencing
     for name, scenario, interval, applies in (
-        ("lost", check_statements_before_fencing, LOST_NODE_INTERVAL, not has_disks),
+        ("lost", check_statements_before_fencing, LOST_NODE_INTERVAL, has_device),
         ("outage", disk_faults.interrupt_disks, LOST_NODE_INTERVAL, has_disks and not is_default),
-        ("isolated", check_isolated_faults, ISOLATED_FAULT_INTERVAL, is_default and not has_disks),
-        ("standby", boot_isolated_standby, STANDBY_INTERVAL, len(trial.names) == 2 and not has_disks),
+        ("isolated", check_isolated_faults, ISOLATED_FAULT_INTERVAL, is_default and has_device),
+        ("standby", boot_isolated_standby, STANDBY_INTERVAL, len(trial.names) == 2 and has_device),
     ):
         if applies and number % interval == 0:
             trial.causes.begin_round(time.monotonic())
@@ -215,6 +243,8 @@ def _run_round(trial: Trial, seed: int, number: int) -> None:
     if trial.workload.variant.disks:
         weights |= disk_faults.WEIGHTS
         disk_faults.begin_round(trial, Random(f"{seed}/{number}/disks"))
+    if trial.workload.variant.watchdogs:
+        weights |= lease_faults.WEIGHTS
     if trial.workload.variant.power_probe:
         weights[cut_power] = 12
     for step in range(steps):

@@ -13,6 +13,7 @@ from standfast.conf.model import ResourceElement
 from standfast.wire.health import HealthWarning
 
 TWO, THREE = ("n1", "n2"), ("n1", "n2", "n3")
+FIVE = (*THREE, "n4", "n5")
 
 
 def create_causes(nodes: tuple[str, ...], history: str = "") -> Causes:
@@ -23,6 +24,8 @@ def create_causes(nodes: tuple[str, ...], history: str = "") -> Causes:
             case ["recover"]:
                 causes.links.clear()
                 causes.begin_round(0)
+            case ["repair"]:
+                causes.links.clear()
             case ["cut", *links]:
                 causes.links |= {frozenset(one.split("-")) for one in links}
                 causes.note_partition()
@@ -64,6 +67,30 @@ def expect(violation: str):
 def test_fencing_needs_a_fault_of_its_victim_and_a_purpose(nodes, history: str, violation: str) -> None:
     with expect(violation):
         create_causes(nodes, history).check_fencing("n2", "n1")
+
+
+@pytest.mark.parametrize(
+    ("nodes", "history", "violation"),
+    [
+        (THREE, "faulty n2", ""),
+        (THREE, "cut n2-n3", ""),
+        (THREE, "faulty n1; faulty n3", ""),
+        (THREE, "cut n1-n3; faulty n1", ""),
+        (THREE, "cut n1-n2 n1-n3; repair; cut n3-n1 n3-n2", ""),
+        (FIVE, "cut n1-n3; faulty n4; faulty n5", ""),
+        (THREE, "", "needless reset"),
+        (THREE, "faulty n1", "needless reset"),
+        (THREE, "cut n1-n3", "needless reset"),
+        (THREE, "cut n1-n3; repair; cut n1-n3", "needless reset"),
+        (THREE, "cut n1-n2 n1-n3; faulty n1", "needless reset"),
+        (THREE, "cut n2-n3; recover", "needless reset"),
+        (THREE, "standfast drain n2", "needless reset"),
+        (FIVE, "cut n1-n3; faulty n4", "needless reset"),
+    ],
+)
+def test_reset_needs_a_fault_of_its_node_or_of_a_majority(nodes, history: str, violation: str) -> None:
+    with expect(violation):
+        create_causes(nodes, history).check_reset("n2")
 
 
 @pytest.mark.parametrize(

@@ -20,3 +20,9 @@ def test_each_lab_disk_has_one_use() -> None:
         numbers = [*variant.disks, *variant.own_disks.values()]
         assert numbers == list(range(1, DISKS_MAX + 1))[: len(numbers)]
         assert not (variant.commands and variant.disks)
+
+
+def test_clusters_with_leases_survive_the_loss_of_a_node() -> None:
+    variants = [Variant.from_seed(seed, "watchdogs") for seed in range(4)]
+    assert [len(variant.nodes) for variant in variants] == [3, 3, 3, 5]
+    assert all(variant.watchdogs and not variant.systemd for variant in variants)

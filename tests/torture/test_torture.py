@@ -4,11 +4,13 @@ import subprocess
 import sys
 from collections import Counter
 from pathlib import Path
+from random import Random
 from threading import Event
 
 import pytest
 from tests.corosync.storm_lab import need_corosync
 from tests.support.waiting import WAIT_S_MAX
+from tests.torture import lease_faults
 from tests.torture.judge import Violation
 from tests.torture.operations import inject_fault
 from tests.torture.postgresql.trial import await_recovery
@@ -67,6 +69,21 @@ def test_commands_do_what_their_plans_say() -> None:
 def test_primary_stays_available_with_an_impaired_node(seed: int, fault: str) -> None:
     modes = ("--hosts", "--clones", "--commands", "--postgresql")
     assert " 1 impairments" in run_torture(*modes, f"--seed={seed}", f"--only={fault}")
+
+
+@pytest.mark.long
+def test_node_whose_stops_fail_is_reset_and_a_reset_without_a_cause_is_detected() -> None:
+    need_corosync()
+    counts = Counter[str]()
+    with open_trial(0, counts, Event(), lambda _line: None, "watchdogs") as trial:
+        trial.causes.begin_round(0)
+        lease_faults.fail_stops(trial, Random(0))
+        assert counts["reset"] == 1
+
+        bystander = min(set(trial.names) - trial.causes.lost)
+        trial.nodes.lab.freeze(bystander)  # the judge does not learn of this fault
+        with pytest.raises(Violation, match=f"needless reset: {bystander}"):
+            trial.watch(WAIT_S_MAX)
 
 
 def test_postgresql_fails_over_and_a_second_writable_server_is_detected() -> None:

@@ -30,6 +30,9 @@ class IdleNodes:
     def __init__(self, names: tuple[str, ...]) -> None:
         self.causes, self.lab, self.health = Causes(names), None, []
 
+    def collect_resets(self) -> list[str]:
+        return []
+
     def read_boot_id(self, node: str) -> str:
         return "boot"
 
@@ -125,3 +128,14 @@ def test_service_is_held_up_until_it_serves_clients_outside_standby(
     assert await_service(operator, "a crash", 0) == "vapp1"
     with pytest.raises(Violation, match=r"held up: .* by vapp1"):
         await_service(operator, "a standby", 0, "vapp1")
+
+
+@pytest.mark.parametrize(
+    ("fencing", "violation"), [("watchdogs", "needless reset"), ("disks", "needless fencing")]
+)
+def test_fault_excuses_only_the_reset_of_its_node(tmp_path: Path, fencing: str, violation: str) -> None:
+    trial = create_trial(tmp_path, fencing)
+    trial.causes.faulty.add("vapp1")
+    judge_lines(trial, "reset vapp1")
+    with pytest.raises(Violation, match=violation):
+        judge_lines(trial, "reset vapp2")

@@ -82,7 +82,7 @@ class Trial:
         self.nodes = nodes
         self.names = workload.variant.nodes
         self.workload = workload
-        self.expected = Expectations(services)
+        self.expected = Expectations(services, workload.variant.first_version)
         self.judge = Judge(self.expected.find_prohibition)
         self.log = transcript.add_line
         self.pending: dict[str, Command] = {}  # by subject: one command each, so that their order is known
@@ -109,6 +109,8 @@ class Trial:
         if self._interrupt.is_set():
             raise Interrupted
         finished = [subject for subject, command in self.pending.items() if command.result.done()]
+        for node in self.nodes.collect_resets():
+            self.workload.record_event("reset", node)
         events = self.workload.read_events()
         absent = self.stopped | self.judge.revoked | {one.node for one in events if one.kind == "revoke"}
         self.boot_ids = {
@@ -127,6 +129,8 @@ class Trial:
                 self.crashed.add(event.server)
             if event.kind in FENCING_KINDS:
                 self.check_fencing(event.node, event.server)
+            elif event.kind == "reset":
+                self._check_reset(event.node)
             else:
                 self.check_interruption(event)
             self.judge.check_event(event)
@@ -139,6 +143,12 @@ class Trial:
 
     def check_fencing(self, victim: str, fencer: str) -> None:
         self.causes.check_fencing(victim, fencer)
+
+    def _check_reset(self, node: str) -> None:
+        if self.workload.variant.watchdogs:
+            self.causes.check_reset(node)
+        else:
+            self.check_fencing(node, "its watchdog")
 
     def check_interruption(self, event: JournalEvent) -> None:
         """Raise Violation if this line, which the judge has not seen yet, shows an interruption without a cause."""
@@ -158,6 +168,8 @@ class Trial:
             self.causes.allow_warnings((Check.DISK_SLOW, Check.DISK_SPACE), self.names)
         if self.workload.variant.quorum_disk:
             self.causes.allow_warnings((Check.QUORUM_DEVICE,), self.causes.lost)
+        if self.workload.variant.watchdogs:  # an expired lease is reported as a storage problem
+            self.causes.allow_warnings((Check.STORAGE,), list(filter(self.causes.may_lose_lease, self.names)))
         for node in self.names:
             request = self._statuses.get(node)
             if request is None or request.done():

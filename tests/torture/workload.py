@@ -4,7 +4,7 @@ import os
 import shutil
 import sys
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from pathlib import Path
 from random import Random
 from typing import NamedTuple
@@ -19,7 +19,8 @@ from standfast.resources.special_attributes import INDEPENDENT
 
 DATABASE_KINDS = ("postgresql", "postgresql-hangs")
 WORKLOADS = ("services", "clones", "commands", "endpoints", *DATABASE_KINDS, "requires-quorum")
-FENCINGS = ("disks", "probe")
+FENCINGS = ("disks", "probe", "watchdogs")
+LEASE_WORKLOADS = ("services", "clones", "postgresql")  # the workloads that can be combined with "watchdogs"
 OCF_PROVIDERS = Path("/usr/lib/ocf/resource.d")
 PROGRAMS = Path(__file__).with_name("programs")
 MARKER = "version-"  # with a number: the server that shows which configuration is active
@@ -36,6 +37,7 @@ class Variant(NamedTuple):
     storage_fencing: bool
     fence_disks: int = 0
     quorum_disk: bool = False
+    watchdogs: bool = False  # watchdog leases are the only fencing
     clones: bool = False
     commands: bool = False
     replication: str = ""  # the initial policy of a PostgreSQL cluster
@@ -51,7 +53,10 @@ class Variant(NamedTuple):
 
     @classmethod
     def from_seed(cls, seed: int, *modes: str) -> "Variant":
-        """`modes` are names of options. Consecutive seeds run each of their combinations on two nodes and on three."""
+        """`modes` are names of options. Consecutive seeds run each of their combinations on two nodes and on three.
+
+        Leases need a majority, so their clusters have three nodes, or sometimes five.
+        """
         combinations = list_combinations(modes)
         cycle, position = divmod(seed, 2 * len(combinations))
         workload, fencing = combinations[position // 2]
@@ -64,12 +69,16 @@ class Variant(NamedTuple):
         else:
             stays_off = storage_fencing or (first and (workload, fencing) == ("services", "probe"))
         fence_disks = 3 if first and not (hosts and hangs) else 1  # a lab has at most eight disks
+        size = 2 + seed % 2
+        if fencing == "watchdogs":
+            size = 5 if workload == "services" and first and seed % 2 else 3
         return cls(
-            nodes=("vapp1", "vapp2", "vapp3")[: 2 + seed % 2],
+            nodes=tuple(f"vapp{number}" for number in range(1, size + 1)),
             systemd=workload in ("services", "clones") and first and not needs_lab,
             storage_fencing=storage_fencing,
             fence_disks=fence_disks if fencing == "disks" else 0,
             quorum_disk=fencing == "disks" and not second,
+            watchdogs=fencing == "watchdogs",
             clones=workload in ("clones", "commands"),
             commands=workload == "commands",
             replication=("strict" if first else "degrade") if is_database else "",
@@ -83,6 +92,16 @@ class Variant(NamedTuple):
             has_fence_device=workload != "requires-quorum" or first or needs_lab,
             serial=cycle + position,
         )
+
+    @property
+    def is_self_fencing(self) -> bool:
+        """True if the nodes reset themselves, so that there is no fence device that could be unavailable."""
+        return self.watchdogs or bool(self.fence_disks)
+
+    @property
+    def first_version(self) -> int:
+        """The configuration version with which the rounds begin. Enabling the watchdogs is an update."""
+        return 2 if self.watchdogs else 1
 
     @property
     def own_disks(self) -> dict[tuple[str, str], int]:
@@ -112,7 +131,8 @@ class Variant(NamedTuple):
             f"fence disks: {self.fence_disks}, quorum disks: {self.quorum_disk:d}": self.disks,
             "storage fencing"
             if self.storage_fencing
-            else f"fence action {self.fence_action}": self.has_fence_device and not self.disks,
+            else f"fence action {self.fence_action}": self.has_fence_device and not self.is_self_fencing,
+            "watchdog leases": self.watchdogs,
             "no fence device": not self.has_fence_device,
             "requires=quorum": self.requires_quorum,
             "power probe": self.power_probe,
@@ -121,13 +141,18 @@ class Variant(NamedTuple):
 
 
 def list_combinations(modes: Collection[str]) -> list[tuple[str, str]]:
-    """Return each chosen workload with each chosen kind of fencing, or with "". The commands need power ports."""
+    """Return each chosen workload with each chosen kind of fencing, or with "" if none of them suits it."""
     return [
         (workload, fencing)
         for workload in [one for one in WORKLOADS if one in modes] or ["services"]
-        for fencing in [one for one in FENCINGS if one in modes and (workload, one) != ("commands", "disks")]
-        or [""]
+        for fencing in [name for name in FENCINGS if name in modes and _can_combine(workload, name)] or [""]
     ]
+
+
+def _can_combine(workload: str, fencing: str) -> bool:
+    if fencing == "watchdogs":
+        return workload in LEASE_WORKLOADS
+    return (workload, fencing) != ("commands", "disks")  # the commands need power ports
 
 
 class Workload:
@@ -139,6 +164,8 @@ class Workload:
     def __init__(self, directory: Path, variant: Variant) -> None:
         self.directory = directory
         self.variant = variant
+        # The attributes of the fence device that `standfast fence watchdog enable` has added; later versions keep it.
+        self.watchdog_device: dict[str, str] = {}
         self._offset = 0
         self._servers = 0
         shutil.copytree(PROGRAMS, directory)
@@ -211,12 +238,15 @@ class Workload:
     def write_configuration(self, version: int, services: Services, power: Path) -> Path:
         """Write a cluster.conf where all nodes can read it. `power` is the power controller's socket."""
         storage = self.variant.storage_fencing
+        has_device = bool(self.watchdog_device) if self.variant.watchdogs else self.variant.has_fence_device
         nodes, settings = "", self.render_node_settings(services)
         for number, node in enumerate(self.variant.nodes, 1):
             port = "" if self.variant.disks else f'port="{node}"'
             device = f'<device name="fence" {port} action="%s"/>'
             fence = f'<fence><method name="1">{device % self.variant.fence_action}</method></fence>'
-            fence *= self.variant.has_fence_device
+            if self.watchdog_device:
+                fence = f'<fence><method name="1"><device name="{self.watchdog_device["name"]}"/></method></fence>'
+            fence *= has_device
             unfence = f"<unfence>{device % 'on'}</unfence>" if storage else ""
             nodes += (
                 f'<clusternode name="{node}" nodeid="{number}">{fence}{unfence}{settings}</clusternode>\n'
@@ -227,11 +257,16 @@ class Workload:
         polling = ' status_poll_interval="2"' if self.variant.clones else ""
         probe = ' power_probe="1"' if self.variant.power_probe else ""
         device = f'<fencedevice name="fence" {self._render_fence_attributes(power)}/>'
+        if self.watchdog_device:
+            device = f"<fencedevice {_render_attributes(self.watchdog_device.items())}/>"
+        totem = "" if self.variant.watchdogs else f'<totem token="{self.TOKEN_MS}"/>'
+        # `standfast fence watchdog enable` raises the version of the first file by one.
+        config_version = version - 1 if self.variant.watchdogs and not has_device else version
         path = self.directory / f"{version}.conf"
-        path.write_text(f"""<cluster name="torture" config_version="{version}">
+        path.write_text(f"""<cluster name="torture" config_version="{config_version}">
 <clusternodes>{nodes}</clusternodes>
-{cman}<totem token="{self.TOKEN_MS}"/><fence_daemon post_join_delay="{self.POST_JOIN_DELAY_S}"{probe}/>
-<fencedevices>{device * self.variant.has_fence_device}</fencedevices>
+{cman}{totem}<fence_daemon post_join_delay="{self.POST_JOIN_DELAY_S}"{probe}/>
+<fencedevices>{device * has_device}</fencedevices>
 <rm{polling}>{self.render_marker(version)}
 {self.render_services(services)}</rm></cluster>
 """)
@@ -247,8 +282,12 @@ class Workload:
         return f'agent="{self.directory}/{agent}" ipaddr="{power}"'
 
 
+def _render_attributes(attributes: Iterable[tuple[str, str]]) -> str:
+    return " ".join(f'{key}="{value}"' for key, value in attributes)
+
+
 def _render_element(element: ResourceElement) -> str:
-    attributes = " ".join(f'{key}="{value}"' for key, value in element.attributes)
+    attributes = _render_attributes(element.attributes)
     timeout = f'<action name="start" timeout="{START_TIMEOUT_S}"/>' if element.type == "script" else ""
     children = "".join(map(_render_element, element.children))
     return f"<{element.type} {attributes}>{timeout}{children}</{element.type}>\n"
