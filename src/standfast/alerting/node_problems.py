@@ -107,6 +107,15 @@ def find_unproven_fencing(fencing: FenceReport) -> Iterator[Problem]:
             )
         elif not node.member or fencing.wait_state != "none":
             continue
+        elif node.needs_watchdog_drill:
+            yield replace(
+                base,
+                text=f"the watchdog of {node.name} is unproven: no drill has shown that it resets the node",
+                key="fencing:watchdog",
+                state="watchdog unproven",
+                cure=("standfast", "fence", "drill", node.name, "--yes"),
+                remedy=Remedy(RemedyOperation.DRILL_FENCING.value, (node.name,)),
+            )
         elif node.name not in checked and not fencing.missing and len(fencing.members) > 1:
             # Only other members check a node's devices, and their results leave with them.
             yield replace(

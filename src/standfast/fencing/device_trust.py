@@ -57,7 +57,9 @@ class EvidenceKind(StrEnum):
     REPORTS_OFF = "reports-off"  # its status was "off" while the node ran
     REPORTS_ON = "reports-on"  # ends REPORTS_OFF
     WRONG_MACHINE = "wrong-machine"  # switching showed that it does not control the node
-    RIGHT_MACHINE = "right-machine"  # a requested fencing has powered the node off; ends WRONG_MACHINE
+    RIGHT_MACHINE = (
+        "right-machine"  # a requested fencing has powered the node off or reset it; ends WRONG_MACHINE
+    )
 
 
 class DeviceEvidence(Struct, frozen=True, kw_only=True):
@@ -67,7 +69,7 @@ class DeviceEvidence(Struct, frozen=True, kw_only=True):
     device: str
     target: str
     kind: EvidenceKind
-    text: str = ""  # the cause and the remedy, if the device is wrong
+    text: str = ""  # the cause and the remedy, if the device is wrong; the driver of a proven watchdog
 
 
 def build_evidence(nodeid: NodeId, step: FenceStep, kind: EvidenceKind, text: str = "") -> DeviceEvidence:

@@ -304,6 +304,9 @@ def check_watchdog(facts: NodeFacts) -> Iterator[Finding]:
     elif not report.is_petted:
         what = f"{report.watchdog} no longer receives keepalives; this node is about to be reset"
         yield Finding(Grade.ERROR, "watchdog", what, "see the daemon's log for the reason")
+    elif name := _find_own_name_if_drill_is_needed(facts):
+        what = f"{report.watchdog} is unproven: no drill has shown that it resets this node"
+        yield Finding(Grade.WARNING, "watchdog", what, f"run on another node: standfast fence drill {name}")
     else:
         what = f"{report.watchdog} resets this node {report.watchdog_ms // 1000} s after it hangs"
         yield Finding(Grade.OK, "watchdog", what)
@@ -343,6 +346,14 @@ def _chooses_watchdog(facts: NodeFacts) -> bool:
         return False
     me = find_own_node(cluster, facts.wanted_name, facts.hostname)
     return me is not None and bool(find_driver_setting(cluster, me.nodeid))
+
+
+def _find_own_name_if_drill_is_needed(facts: NodeFacts) -> str | None:
+    if facts.cluster is None or facts.fencing is None:
+        return None
+    me = find_own_node(facts.cluster, facts.wanted_name, facts.hostname)
+    unproven = {row.name for row in facts.fencing.nodes if row.needs_watchdog_drill}
+    return me.name if me is not None and me.name in unproven else None
 
 
 def _needs_watchdog(facts: NodeFacts) -> bool:

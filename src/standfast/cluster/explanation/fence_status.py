@@ -7,13 +7,14 @@ from standfast.cluster.explanation.status_warnings import (
     list_unresolved_device_failures,
 )
 from standfast.cluster.explanation.victim_text import describe_victim
-from standfast.cluster.fencing.distrusted_devices import list_check_reports
+from standfast.cluster.fencing.distrusted_devices import list_check_reports, list_distrusted_devices
 from standfast.cluster.fencing.offline_nodes import (
     find_pending_victim,
     is_exempt_from_fencing,
     list_pending_victims,
 )
 from standfast.cluster.fencing.power_probe import build_probe_reports
+from standfast.cluster.fencing.watchdog_proof import needs_watchdog_drill
 from standfast.cluster.participant import Participant
 from standfast.cluster.replication.replica import get_coordinator, has_epoch_begun
 from standfast.cluster.state import ClusterState, MemberStatus
@@ -148,6 +149,9 @@ def _build_node_rows(state: ClusterState, members: tuple[NodeId, ...]) -> tuple[
             how=last[node.nodeid].how if node.nodeid in last else "none",
             has_methods=bool(node.methods),
             is_exempt=is_exempt_from_fencing(state, node.nodeid),
+            # A defective watchdog is reported as a distrusted device instead.
+            needs_watchdog_drill=needs_watchdog_drill(state, node)
+            and not list_distrusted_devices(state, node.nodeid),
         )
         for node in sorted(state.config.nodes, key=lambda node: node.nodeid)
     )

@@ -5,6 +5,11 @@ from collections.abc import Collection, Iterable
 from msgspec import json
 from msgspec.structs import asdict, replace
 
+from standfast.cluster.fencing.watchdog_proof import (
+    find_lease_step,
+    is_watchdog_proven,
+    record_watchdog_proof,
+)
 from standfast.cluster.replication.releases import reset_newer_protocol_fields
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import (
@@ -30,7 +35,7 @@ from standfast.fencing.device_trust import (
     update_distrust,
 )
 from standfast.ids import NodeId
-from standfast.wire.control.fencing import Proof
+from standfast.wire.control.fencing import FencePath, Proof
 from standfast.wire.protocol_versions import DEVICE_TRUST_SINCE, OUTLET_TRUST_SINCE
 
 
@@ -50,6 +55,7 @@ def apply_check_report(state: ClusterState, report: CheckReport, sender: NodeId)
 def record_device_evidence(state: ClusterState, evidence: Iterable[DeviceEvidence]) -> ClusterState:
     """Distrust devices, or trust them again, according to new observations."""
     for new in evidence if state.protocol >= DEVICE_TRUST_SINCE else ():
+        state = record_watchdog_proof(state, new)
         stored = _find_evidence(state, new.nodeid, new.target)
         if not stored and update_distrust(None, new):
             state = _write_evidence(state, new, new)
@@ -119,7 +125,10 @@ def list_distrusted_devices(state: ClusterState | None, nodeid: NodeId) -> tuple
 
 
 def list_check_reports(state: ClusterState, present: Collection[NodeId]) -> tuple[CheckReport, ...]:
-    """Return the current device checks of these nodes. A distrusted device has failed, even if it responded."""
+    """Return the current device checks of these nodes.
+
+    A distrusted device has failed, even if it responded. A watchdog is proven by its drill, which no check can repeat.
+    """
     nodes, fence = state.config.nodes, state.fence
     texts = {
         (one.nodeid, one.device): one.text
@@ -127,19 +136,22 @@ def list_check_reports(state: ClusterState, present: Collection[NodeId]) -> tupl
         for one in list_distrusted_devices(state, node.nodeid)
     }
 
-    def mark_distrusted(report: CheckReport) -> CheckReport:
-        failed = {(path.victim, path.device) for path in report.paths if path.proof is Proof.FAILED}
-        paths = (
-            replace(path, proof=Proof.FAILED, text=texts[key])
-            if (key := (path.victim, path.device)) in texts and key not in failed
-            else path
-            for path in report.paths
-        )
-        return replace(report, paths=tuple(paths))
+    drilled = {
+        (node.nodeid, step.device)
+        for node in nodes
+        if (step := find_lease_step(node)) is not None and is_watchdog_proven(state, node.nodeid)
+    }
 
-    return tuple(
-        map(mark_distrusted, filter_current_reports(nodes, present, fence.reports, fence.device_changes))
-    )
+    def apply_evidence(path: FencePath) -> FencePath:
+        key = path.victim, path.device
+        if path.proof is Proof.FAILED:
+            return path
+        if key in texts:
+            return replace(path, proof=Proof.FAILED, text=texts[key])
+        return replace(path, proof=Proof.PROVEN, text="") if key in drilled else path
+
+    reports = filter_current_reports(nodes, present, fence.reports, fence.device_changes)
+    return tuple(replace(report, paths=tuple(map(apply_evidence, report.paths))) for report in reports)
 
 
 def _find_evidence(state: ClusterState, nodeid: NodeId, target: str) -> list[_StoredEvidence]:

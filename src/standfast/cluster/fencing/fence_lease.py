@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.config.staging import find_config_request
 from standfast.cluster.entry import Entry
+from standfast.cluster.fencing.watchdog_proof import is_in_watchdog_drill
 from standfast.cluster.maintenance.local_mode import get_maintenance
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replication.query_entries import LeaseGranted, LeaseRequested
@@ -144,10 +145,12 @@ class LeaseNegotiator:
             configs += [request.cluster] if isinstance(request, ConfigRequest) else []
         plans = (find_plan(config, node.session.me.nodeid) for config in configs)
         is_settled = state is not None and state.distribution is None and not state.fence.victims
+        active, me = _get_active_state(node), node.session.me
         return Enforce(
             plans=tuple(dict.fromkeys(filter(None, plans))),
             is_complete=is_settled and compute_permission(node).may_act,
             lease=self._lease,
+            is_in_drill=active is not None and is_in_watchdog_drill(active, me.nodeid, me.incarnation),
         )
 
     def _find_last_request_ms(self, state: ClusterState, nodeid: NodeId) -> int | None:

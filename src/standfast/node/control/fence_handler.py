@@ -43,6 +43,7 @@ from standfast.node.control.status_line import is_active_member
 from standfast.node.fencing.device_checks import POWER_DOWN_S, IsMemberRunning
 from standfast.node.fencing.devices import FenceDeviceController, FenceOperationResult
 from standfast.node.fencing.fencelog import FenceLog
+from standfast.node.fencing.watchdog_drill import verify_watchdog_fencing
 from standfast.node.files.event_history import NodeHistory
 from standfast.wire.control import fencing
 from standfast.wire.control.protocol import Acknowledged, Failure, Progress
@@ -175,7 +176,7 @@ class FenceHandler:
         watchdog_ms = 0 if member is None else member.watchdog_ms
         done = await self._run_fence_methods(node, watchdog_ms, never, retested, is_drill=call.drill)
         if done.ok:
-            done = await self._compare_with_membership(node, state, done, never)
+            done = await self._compare_with_membership(node, state, done, never, is_drill=call.drill)
         if (
             done.ok
             and not done.evidence
@@ -199,12 +200,18 @@ class FenceHandler:
         before: ClusterState | None,
         done: FenceOperationResult,
         cancel: asyncio.Future[None],
+        *,
+        is_drill: bool,
     ) -> FenceOperationResult:
         """Return a successful fencing with its evidence, or a failure if the node has kept running."""
         cuts = await self._devices.list_power_cuts(node.methods[done.runs[-1].method], cancel)
         member, steps = None if before is None else before.member(node.nodeid), [task.device for task in cuts]
-        if before is None or member is None or not cuts:
+        if before is None or member is None:
             return done
+        if not cuts:
+            return await verify_watchdog_fencing(
+                before, member, node, done, self._is_running, is_drill=is_drill
+            )
         if await self._is_running(
             member, POWER_DOWN_S if all(task.confirm for task in cuts) else RESET_S_MAX
         ):

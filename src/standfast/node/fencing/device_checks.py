@@ -10,6 +10,7 @@ from contextlib import suppress
 from functools import partial
 
 from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
+from standfast.cluster.fencing.watchdog_proof import find_lease_step
 from standfast.cluster.participant_events import DevicesChecked, Event
 from standfast.cluster.state import ClusterState, Member, MemberStatus
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
@@ -273,6 +274,12 @@ async def explain_why_fence_may_fail(
             return Proof.FAILED, defect
         return Proof.UNPROVEN, (
             f"the slot is readable, but only a drill shows that writes succeed and that sbd runs on {node.name}"
+        )
+    if step == find_lease_step(node):
+        return Proof.UNPROVEN, (
+            f"only a drill shows that the watchdog resets {node.name}; run: standfast fence drill {node.name}"
+            if step in node.methods[0].steps
+            else f"no drill has shown that the watchdog resets {node.name}; a drill uses the first method that works"
         )
     if is_self_fencing(step):
         return (

@@ -25,6 +25,7 @@ from standfast.operations.cluster.quorum_device import ChangeQuorumDevice
 from standfast.operations.cluster.shell_transport import ShellTransport
 from standfast.operations.config.change import ChangeConfig
 from standfast.operations.config.documents import CONF_NAME
+from standfast.wire.control.fencing import FenceReport, GetFencing
 from standfast.wire.protocol_versions import DERIVED_LEASE_SINCE
 from standfast.wire.watchdog_facts import NEEDS_HARDWARE, SOFTDOG, USE_FENCE_DEVICE
 
@@ -96,6 +97,7 @@ class EnableWatchdog(Struct, frozen=True, kw_only=True):
             operation.execute(context, operation.plan(context))
         context.coordinator.submit(partial(self._edit, _choose_lease_margin(context)))
         _report_drivers(context)
+        _warn_of_unproven_watchdogs(context)
         return ClusterResult(plan.summary)
 
     def _edit(self, margin: str, document: Document) -> Document:
@@ -193,6 +195,16 @@ def _report_drivers(context: ClusterContext) -> None:
     for node in fetch_status(context).nodes:
         if not node.online:
             context.reporter.warn(f"{node.name} is offline, and can rejoin only if it has a usable watchdog")
+
+
+def _warn_of_unproven_watchdogs(context: ClusterContext) -> None:
+    report = context.ask(GetFencing(), timeout_s=_REPORT_S_MAX)
+    rows = report.nodes if isinstance(report, FenceReport) else ()
+    if names := [row.name for row in rows if row.needs_watchdog_drill]:
+        context.reporter.warn(
+            f"the watchdog is unproven on {', '.join(names)}, and some never reset their machine; "
+            "test one node at a time with: standfast fence drill NODE"
+        )
 
 
 def _load(text: str) -> Cluster:

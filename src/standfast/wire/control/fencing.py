@@ -35,7 +35,7 @@ class AgentRun(Struct, frozen=True, kw_only=True):
 class Proof(StrEnum):
     """The result of a fence device check."""
 
-    PROVEN = "proven"  # it reports the power state, and its plug has the node's name or has passed a drill
+    PROVEN = "proven"  # it has passed a drill, or reports the power state of a plug with the node's name
     UNPROVEN = "unproven"  # no defect was found, but a check cannot show that it fences this node
     FAILED = "failed"
 
@@ -132,6 +132,7 @@ class FenceRow(Struct, frozen=True, kw_only=True):
     how: str = "none"
     has_methods: bool = True
     is_exempt: bool = False  # it has no fence method, and nothing requires one
+    needs_watchdog_drill: bool = False  # it relies on a watchdog that no drill has tested
 
 
 class FenceRecord(Struct, frozen=True, kw_only=True):

@@ -7,6 +7,8 @@ from standfast.cli.doctor.findings import Grade
 from standfast.cli.doctor.node_checks import NodeFacts, run_node_checks
 from standfast.cli.doctor.tests.well_node import AWAY, REPORT, WELL
 from standfast.conf.load import load
+from standfast.ids import NodeId
+from standfast.wire.control.fencing import FenceReport, FenceRow
 
 WITHOUT_WATCHDOG = replace(WELL, report=replace(REPORT, watchdog=""))
 DISK = {"SBD_DEVICE": "/dev/sdb", "SBD_PACEMAKER": "no"}
@@ -61,3 +63,15 @@ def test_module_must_be_loaded_at_each_start(facts: NodeFacts, remedies: list[st
 )
 def test_enabled_sbd_must_start_without_pacemaker(facts: NodeFacts, remedies: list[str]) -> None:
     assert list_remedies(facts, "sbd") == remedies
+
+
+@pytest.mark.parametrize(
+    ("unproven", "remedies"), [("vapp1", ["run on another node: standfast fence drill vapp1"]), ("vapp2", [])]
+)
+def test_own_watchdog_is_not_said_to_work_before_its_drill(unproven: str, remedies: list[str]) -> None:
+    row = FenceRow(name=unproven, nodeid=NodeId(1), member=True, victim=False, needs_watchdog_drill=True)
+    fencing = FenceReport(
+        members=(), victims=(), victim_now=NodeId(0), master=NodeId(0), wait_state="none", nodes=(row,)
+    )
+    facts = replace(WELL, conf=WITH_FENCE_SBD.conf, hostname="vapp1", fencing=fencing)
+    assert list_remedies(facts, "watchdog") == remedies

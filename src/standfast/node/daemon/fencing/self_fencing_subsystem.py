@@ -1,6 +1,7 @@
 """Connects the state machine to the watcher: starts it, passes on plans and leases, and reports its state."""
 
 import asyncio
+import logging
 from collections.abc import Iterator
 
 from msgspec.structs import replace
@@ -14,6 +15,7 @@ from standfast.conf.fencing.self_fencing import (
     SelfFencingPlan,
     find_driver_setting,
     find_plan,
+    is_fenced_by_watchdog,
 )
 from standfast.conf.model import Cluster
 from standfast.errors import RefusedError
@@ -39,7 +41,13 @@ from standfast.node.fencing.watchdog_choice import read_driver
 from standfast.node.fencing.watcher import CHECK_S, get_provisional_marker
 from standfast.node.fencing.watcher_client import WatcherClient, is_watchdog_orphaned, start_watcher
 from standfast.node.stall_detection import read_boottime_ms
-from standfast.node.watchdog import WATCHDOG_REQUIRED, DeviceWatchdog, Watchdog, open_watchdog_device
+from standfast.node.watchdog import (
+    TIMEOUT_S,
+    WATCHDOG_REQUIRED,
+    DeviceWatchdog,
+    Watchdog,
+    open_watchdog_device,
+)
 from standfast.wire.fence_mailbox import SlotOwner
 from standfast.wire.health import join_remedy
 from standfast.wire.storage import Condition, StorageItem
@@ -47,6 +55,8 @@ from standfast.wire.watchdog_facts import NEEDS_HARDWARE, SOFTDOG
 
 ARM_MS_MAX = 20_000  # below the time that a node has to stage a configuration
 RETRY_WINDOW_MS = 120_000  # how long a watcher that started too slowly is kept for a repeated update
+
+logger = logging.getLogger(__name__)
 
 
 class SelfFencingSubsystem:
@@ -133,10 +143,24 @@ class SelfFencingSubsystem:
             driver = find_driver_setting(self._config, self._me.nodeid)
             if is_needed and (obstacle := self._connect_to_watcher(driver)):
                 self._runtime.request_exit(Refused(obstacle))
+            elif not is_needed and is_fenced_by_watchdog(self._config, self._me.nodeid):
+                self._watch_without_lease()
         if isinstance(event, EntryDelivered) and (
             grant := self._leases.handle_entry(node, event.sender, event.entry, read_boottime_ms())
         ):
             self._runtime.send(grant)
+
+    def _watch_without_lease(self) -> None:
+        """Start the watcher for fence_watchdog without a lease, so that the node resets even if its device does not.
+
+        The watcher waits for a silent daemon before the timeout begins, which the other nodes allow for only with the full
+        timeout. Without a watcher, the daemon keeps feeding the device itself.
+        """
+        device = self._keeper.watchdog
+        if not isinstance(device, DeviceWatchdog) or device.timeout_ms < TIMEOUT_S * 1000:
+            return
+        if obstacle := self._start_watcher(device):
+            logger.warning("watchdog.no-watcher", extra={"device": device.name, "reason": obstacle})
 
     def _connect_to_watcher(self, driver: str) -> str:
         """Open a watchdog if `driver` allows that, and start the watcher unless it is running. Return "" or the obstacle."""
