@@ -8,7 +8,17 @@ from collections.abc import Iterator
 
 import pytest
 
-from standfast.devtools.simulation.faults.fault import Aimed, Blow, LeaveOrderly, Moment, Whom
+from standfast.devtools.simulation.faults.fault import (
+    Aimed,
+    Blow,
+    ClockJumps,
+    Crash,
+    Edit,
+    EditService,
+    LeaveOrderly,
+    Moment,
+    Whom,
+)
 from standfast.devtools.simulation.run import (
     Result,
     ScenarioFamily,
@@ -133,3 +143,19 @@ def test_move_that_is_requested_just_after_a_leave_has_no_binding_plan() -> None
 
     assert (result.violations, result.counts["requests: relocate"]) == ((), 1)
     assert "plans" not in result.counts
+
+
+@pytest.mark.parametrize("off_ms", range(3_000, 4_000, 100))
+def test_cluster_is_not_idle_between_a_short_failback_delay_and_its_failback(off_ms: int) -> None:
+    """A fast clock ends the delay before the cluster has been quiet for long enough to count as idle."""
+    schedule = (
+        Scheduled(10_000, ClockJumps(1, offset_ms=0, per_mille=3_000)),
+        Scheduled(10_000, ClockJumps(2, offset_ms=0, per_mille=900)),
+        Scheduled(11_000, EditService(1, 0, Edit.FAILBACK_DELAY, 0)),
+        Scheduled(30_000, Crash(1, off_ms)),
+    )
+    scenario = Scenario(
+        seed=1, nodes=3, services=1, delivery_ms=(1, 120), schedule=schedule, faults_end_ms=50_000
+    )
+
+    assert run_scenario(scenario).violations == ()

@@ -59,18 +59,14 @@ class IdleObserver:
                 self.postpone(step.at_ms - self._time.now_ms)
                 break
         self._seen = len(self._chronicle)
+        # The failback itself begins a few messages after its delay has ended, so the delay counts for one more look.
+        had_delay, self._had_delay = self._had_delay, self._is_failback_delayed()
+        if had_delay or self._had_delay:
+            self.postpone(0)
         per_mille = min(1_000, *(machine.per_mille for machine in self._machines.values()))
         if (self._time.now_ms - self._busy_until_ms) * per_mille < IDLE_MS * 1_000:
             return None
         state = self._find_settled_state()
-        if state is not None and find_next_failback_ms(state, state.now_ms) is not None:
-            self._had_delay = True
-            self._is_recorded = False
-            return None
-        if state is not None and self._had_delay:  # its failback may be about to begin
-            self._had_delay = False
-            self.postpone(0)
-            return None
         if state is not None and not self._is_recorded:
             running = ((name, n) for n, machine in self._machines.items() for name in machine.services)
             deferred = (r.name for r in state.services if r.owner and r.definition != r.running_definition)
@@ -85,12 +81,17 @@ class IdleObserver:
         self._is_recorded = state is not None
         return state
 
+    def _find_quorate_state(self) -> ClusterState | None:
+        sessions = (m.daemon.participant.session for m in self._machines.values() if m.daemon is not None)
+        return next((session.state for session in sessions if session.quorate and session.state), None)
+
+    def _is_failback_delayed(self) -> bool:
+        state = self._find_quorate_state()
+        return state is not None and find_next_failback_ms(state, state.now_ms) is not None
+
     def _find_settled_state(self) -> ClusterState | None:
         """Return the state if all configured nodes are members, and no action or request is in progress."""
-        sessions = {
-            n: m.daemon.participant.session for n, m in self._machines.items() if m.daemon is not None
-        }
-        state = next((one.state for one in sessions.values() if one.quorate and one.state), None)
+        state = self._find_quorate_state()
         if state is None or state.requests or state.fence.victims or state.distribution or state.halt:
             return None
         roles = (state.service(make_primary_name(name)) for name in state.replicas)
@@ -102,8 +103,9 @@ class IdleObserver:
                 member is None
                 or member.status is not MemberStatus.ONLINE
                 or member.leaving
+                or machine.daemon is None
                 or not machine.is_daemon_responsive()
-                or sessions[node.nodeid].me.incarnation != member.incarnation
+                or machine.daemon.incarnation != member.incarnation
                 or any(call.operation not in _CHECKS for call in machine.calls)
             ):
                 return None
