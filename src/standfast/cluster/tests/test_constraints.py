@@ -214,6 +214,22 @@ def test_removed_service_uses_its_capacity_until_it_has_stopped(result, placed):
     assert cluster.placed == placed
 
 
+def test_service_waits_for_a_separated_primary_that_an_update_has_removed():
+    reports = define("reports", '<separate service="db" role="primary"/>')
+    cluster = ConstrainedCluster(PROMOTABLE.replace('primaries="1"', 'primaries="3"'), reports)
+    for node in (1, 2, 3):
+        cluster.write(node, "master-db", "5")
+    node = cluster.placed["primary3:db"]
+    cluster.tell("agents by hand")
+
+    cluster.update(PROMOTABLE.replace('primaries="1"', 'primaries="2"'), reports)
+
+    assert "service:reports" not in cluster.world.machines[node].at_work
+    assert f"it waits until primary3:db has left node{node}" in cluster.explain("service:reports")
+    cluster.tell(f"ended {node} primary3:db ok")
+    assert cluster.world.machines[node].at_work["service:reports"]
+
+
 def test_only_one_side_of_a_mutual_separation_yields():
     cluster = ConstrainedCluster(define("x"), define("db"))
     cluster.tell("ask -r service:x by=1 on=1")

@@ -5,7 +5,7 @@ from heapq import heappop, heappush
 
 from msgspec.structs import replace
 
-from standfast.conf.instances import get_configured_name, is_copy
+from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.conf.model import Service
 from standfast.conf.policy_model import Role
 from standfast.ids import NodeId, ServiceName
@@ -38,7 +38,7 @@ from standfast.services.state.proposal import (
     Start,
     Stop,
 )
-from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
+from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState, get_constraining_hosts
 from standfast.services.state.transitions import apply_service_proposal
 from standfast.wire.reasons import Reason, ReasonCode
 
@@ -126,6 +126,30 @@ def propose_preferred_move(
 
 def find_start_obstacle(name: ServiceName, nodeid: NodeId, placement: PlacementContext) -> Reason | None:
     """Return why it would break a requirement to start the instance on the node at this moment, or None."""
+    if (rival := _find_removed_rival(name, nodeid, placement)) is not None:
+        return ReasonCode.AWAITS_DEPARTURE(service=rival, node=placement.names.get(nodeid, nodeid))
+    return _find_configured_obstacle(name, nodeid, placement)
+
+
+def _find_removed_rival(name: ServiceName, nodeid: NodeId, placement: PlacementContext) -> ServiceName | None:
+    """Return an instance of a separated service that an update has removed, but that may still run on the node.
+
+    An example is the second primary of a clone that now has only one. Only a decision needs this check: a start that
+    was decided before the update has already waited for that instance.
+    """
+    unit = get_counts(placement).rules.units.get(name)
+    if unit is None or not unit.apart:
+        return None
+    targets = {(service, role is Role.PRIMARY) for service, role in unit.apart}
+    removed = (r.name for r in placement.records if r.removed and nodeid in get_constraining_hosts(r))
+    return next(
+        (rival for rival in removed if (get_configured_name(rival), is_primary(rival)) in targets), None
+    )
+
+
+def _find_configured_obstacle(
+    name: ServiceName, nodeid: NodeId, placement: PlacementContext
+) -> Reason | None:
     constraints = build_constraints(name, placement)
     if constraints is not None and (blocker := constraints.find_blocker(name, nodeid)) is not None:
         return ReasonCode.AWAITS_DEPARTURE(service=blocker, node=placement.names.get(nodeid, nodeid))
@@ -144,7 +168,7 @@ def drop_unsafe_starts(
     """Yield the proposals without the starts and migrations that entries since the decision have made unsafe."""
     for proposal in proposals:
         if isinstance(proposal, Start | Migrate):
-            if find_start_obstacle(proposal.service, _get_destination(proposal), placement) is not None:
+            if _find_configured_obstacle(proposal.service, _get_destination(proposal), placement) is not None:
                 continue
             placement = count_proposal(placement, proposal)
         yield proposal
