@@ -89,6 +89,7 @@ class MixedWorld(World):
         if machine.daemon is None:
             release = self._installed.get(machine.nodeid, CURRENT)
             machine.core = self._cores.get(release, participant)
+            machine.protocol = release if release in self._cores else CURRENT
             self.time.log_line(f"{machine.name} runs the release of protocol {release}")
         super().start_daemon(machine)
         # While an older node joins, the others send entries that it may be unable to read.

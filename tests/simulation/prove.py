@@ -95,6 +95,7 @@ def _try(
                     ScenarioFamily.STOP,
                     ScenarioFamily.REPLICATION,
                     ScenarioFamily.DETACH,
+                    ScenarioFamily.REQUIRES,
                 ),
                 rule=breakage.rule,
                 kind=breakage.kind,

@@ -166,15 +166,11 @@ def test_mixed_cluster_obeys_operators_and_survives_each_node(
 def test_no_seed_with_mixed_releases_breaks_a_rule(
     cores: Cores, earlier: tuple[int, ...], kind: ScenarioFamily
 ) -> None:
-    # A node of protocol 1 that starts late does not offer its newer configuration.
-    exempt = ("C1",) if 1 in earlier else ()
-    # Before protocol 3, `depend` does not order stops, so a dependency can also end just before a start.
-    exempt += ("R4", "R5") if min(earlier) in EARLY_RELEASES else ()
     first = 100_000 * sum(earlier) + 10_000 * RELEASED_FAMILIES.index(kind)
     results = [
         run_world(MixedWorld(*draw_mixed(seed, kind, earlier), cores)) for seed in range(first, first + SEEDS)
     ]
-    assert [(r.seed, line) for r in results for line in r.violations if not line.startswith(exempt)] == []
+    assert [(r.seed, line) for r in results for line in r.violations] == []
 
 
 # Locks are left out: the lock manager is not part of the core that `ReleasedCore` runs.

@@ -10,11 +10,13 @@ import pytest
 
 from standfast.devtools.simulation.faults.fault import (
     Aimed,
+    BanService,
     Blow,
     ClockJumps,
     Crash,
     Edit,
     EditService,
+    KillDaemon,
     LeaveOrderly,
     Moment,
     Whom,
@@ -159,3 +161,39 @@ def test_cluster_is_not_idle_between_a_short_failback_delay_and_its_failback(off
     )
 
     assert run_scenario(scenario).violations == ()
+
+
+def test_node_gives_up_its_state_if_only_a_new_node_is_left_to_confirm_it() -> None:
+    """Node 3 has never been a member, and the daemon of node 2 dies while it joins."""
+    kill = Aimed(Moment.HELLO, skip=0, whom=Whom.OTHER, wait_ms=0, blow=Blow.KILL, ms=3_000_000)
+    scenario = Scenario(
+        seed=940000070,
+        nodes=3,
+        services=2,
+        post_join_delay_s=0,
+        late_starts_ms=(0, 0, 0),
+        first_versions=(1, 1, 2),
+        schedule=(Scheduled(9_958, KillDaemon(3, 900)), Scheduled(10_058, kill)),
+        faults_end_ms=20_058,
+    )
+
+    result = run_scenario(scenario, keep_log=True)
+
+    assert result.violations == ()
+    assert any("node3 fences node1" in line for line in result.log)
+
+
+def test_operator_restarts_a_daemon_whose_fencing_is_deferred() -> None:
+    ban = BanService(2, service=0, target=1, is_for_primary=False)
+    schedule = (Scheduled(10_000, ban), Scheduled(15_000, KillDaemon(2, 0)))
+    scenario = Scenario(seed=1, nodes=2, services=1, two_node=True, schedule=schedule, faults_end_ms=30_000)
+
+    result = run_scenario(scenario, keep_log=True)
+
+    assert result.violations == ()
+    assert any("node1 can start nothing" in line for line in result.log)
+
+
+def test_race_between_two_messages_is_not_blamed_on_a_restart() -> None:
+    """The service goes to a rebooted node only if that is online before the service is reported as stopped."""
+    assert run_seed(940000231, ScenarioFamily.ARBITER).violations == ()

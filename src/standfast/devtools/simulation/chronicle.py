@@ -9,6 +9,7 @@ from enum import StrEnum
 from msgspec import Struct
 
 from standfast.cluster.locks.table import Claim
+from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.conf.model import Cluster, Service
 from standfast.ids import NodeId, ServiceName
 from standfast.resources.agent_call import AgentOperation
@@ -33,7 +34,6 @@ class InitialSetup(Struct, frozen=True):
     at_ms: int
     two_node: bool
     disks: tuple[tuple[NodeId, int], ...]
-    revoted: bool = False  # operators change the quorum requirement
 
 
 class PowerOn(Struct, frozen=True):
@@ -101,11 +101,12 @@ class ClaimedIdentity(StrEnum):
 
 
 class DaemonUp(Struct, frozen=True):
-    """A daemon was started."""
+    """A daemon was started. `protocol` is the highest that its release speaks."""
 
     at_ms: int
     nodeid: NodeId
     claim: ClaimedIdentity = ClaimedIdentity.TRUE
+    protocol: int = PROTOCOL_VERSION
 
 
 class DaemonDown(Struct, frozen=True):
@@ -342,6 +343,11 @@ class OperatorRequestSent(Struct, frozen=True):
     operation: str = ""
     service: str = ""
 
+    @property
+    def changes_votes(self) -> bool:
+        """Whether it may let a partition be quorate without a majority of the configured votes."""
+        return self.operation in ("expected", "votes", "remove")
+
 
 class OperatorRequestAnswered(Struct, frozen=True):
     """A daemon replied to a request."""
@@ -549,6 +555,7 @@ class BecameIdle(Struct, frozen=True):
     running: tuple[tuple[ServiceName, NodeId], ...] = ()
     facts: tuple[str, ...] = ()
     deferred: tuple[ServiceName, ...] = ()
+    frozen: tuple[ServiceName, ...] = ()
 
 
 class ProblemsShown(Struct, frozen=True):

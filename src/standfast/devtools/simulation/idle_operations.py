@@ -128,7 +128,7 @@ class IdleOperations:
                     if not operation.is_skipped:
                         inject_fault(world, faults.KillDaemon(nodeid, ms))
                 world.idleness.postpone(max(operation.away_ms) + operation.variant * VARIANT_MS)
-                world.agents.vary_delays(operation.variant)
+                world.vary_delays(operation.variant)
             case faults.Suspend(is_freeze=True):
                 self._work_during_freeze(operation)
             case faults.Suspend():

@@ -75,6 +75,7 @@ class IdleObserver:
                 running=tuple(sorted(running)),
                 facts=tuple(sorted(self._iter_facts(state))),
                 deferred=tuple(map(get_configured_name, deferred)),
+                frozen=tuple(get_configured_name(record.name) for record in state.services if record.frozen),
             )
             self._chronicle.append(idle)
             self._time.log_line("the cluster is idle")

@@ -15,6 +15,7 @@ from standfast.cluster.participant import Participant
 from standfast.cluster.participant_effects import Effect, MaintenanceTask, TakeInventory, WriteStore
 from standfast.cluster.participant_events import Event
 from standfast.cluster.replication.replica import Identity
+from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.conf.model import Cluster
 from standfast.devtools.sim_engine.sim import SimEngineHandle
 from standfast.devtools.simulation.chronicle import ActualState, ClaimedIdentity, Notified
@@ -145,6 +146,7 @@ class Machine:
         self.daemon: Daemon | None = None
         self.countdown: tuple[int, Callable[[], None]] | None = None  # steps until a fault, and the fault
         self.core: DaemonStateMachine = participant
+        self.protocol = PROTOCOL_VERSION  # of the release that `core` belongs to
         self.offset_ms = clock_ms
         self.per_mille = 1_000
         self.clock_from = 0

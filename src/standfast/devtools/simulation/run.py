@@ -270,7 +270,8 @@ def _recover_unattended(world: World) -> list[str]:
     """Let the cluster recover unattended, fencing missing nodes, and return the violations.
 
     Machines that are neither members nor victims (they left, were rejected or were fenced manually) are
-    powered on. So are victims, if there is no fence device.
+    powered on. So are victims, if there is no fence device, or if an operator has left the only other node nothing to
+    run, so that it defers the fencing.
     """
     until_ms = world.time.now_ms + ALONE_MS
     while world.time.now_ms < until_ms:
@@ -287,14 +288,20 @@ def _recover_unattended(world: World) -> list[str]:
         if _needs_operator(world) and _find_converged_state(world) is not None:
             return []
         for machine in world.machines.values():
-            will_be_fenced = world.scenario.has_fence_device and state.fence.victim(machine.nodeid)
-            if state.member(machine.nodeid) is None and not will_be_fenced:
+            if state.member(machine.nodeid) is None and not _will_be_fenced(world, state, machine):
                 fault_effects.start(world, machine)
     if _find_quorate_state(world) is None:
         return ["L1 those that are there could be quorate, and do not begin"]
     return [
         f"L1 node {s.nodeid} was not brought back" for s in collect_final_states(world) if s.state is None
     ]
+
+
+def _will_be_fenced(world: World, state: ClusterState, machine: Machine) -> bool:
+    victim = state.fence.victim(machine.nodeid)
+    if victim is None or not world.scenario.has_fence_device:
+        return False
+    return not (victim.deferral and _needs_operator(world))
 
 
 def _recover_with_operator(world: World) -> list[str]:

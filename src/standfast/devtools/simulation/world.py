@@ -36,7 +36,7 @@ from standfast.devtools.simulation.entries import (
     make_config_commit_step,
     make_state_step,
 )
-from standfast.devtools.simulation.faults.fault import AskVotes, Moment
+from standfast.devtools.simulation.faults.fault import Moment
 from standfast.devtools.simulation.faults.fault_triggers import FaultTriggers
 from standfast.devtools.simulation.fencing.device_agents import DeviceAgents
 from standfast.devtools.simulation.fencing.device_behaviour import SimulatedFenceDevices
@@ -91,6 +91,7 @@ class World:
         self.counts: Counter[str] = Counter()
         self.steps = 0  # of all daemons
         self._rng = derive_rng(scenario.seed, "machines")
+        self._network_rng = derive_rng(scenario.seed, "network")
         ids = tuple(NodeId(n) for n in range(1, scenario.nodes + 1))
         versions = scenario.first_versions or tuple(1 for _ in ids)
         file = cache(partial(build_initial_config, scenario))
@@ -99,7 +100,7 @@ class World:
         }
         self.stranger = make_foreign_machine(scenario)
         self.network = SimNetwork(
-            rng=derive_rng(scenario.seed, "network"),
+            rng=self._network_rng,
             call_at=self.time.call_at,
             now_ms=lambda: self.time.now_ms,
             delivery_ms=scenario.delivery_ms,
@@ -204,8 +205,18 @@ class World:
         self.corrupted = False
         self._judged: dict[NodeId, ClusterState] = {}
         disks = tuple((n, m.disk.config_version) for n, m in self.machines.items())
-        revoted = any(isinstance(s.fault, AskVotes) and s.fault.what != "kill" for s in scenario.schedule)
-        self.chronicle.append(steps.InitialSetup(0, scenario.two_node, disks, revoted))
+        self.chronicle.append(steps.InitialSetup(0, scenario.two_node, disks))
+
+    def vary_delays(self, variant: int) -> None:
+        """Draw the delays of agents, messages and boots from other sequences of random numbers.
+
+        The messages of a run draw from one sequence. Unless that changes too, all variants of a run decide a race
+        between two messages in the same way. Variant 0 is the seed's own run, and keeps its network.
+        """
+        self.agents.vary_delays(variant)
+        if variant:
+            self._network_rng.seed(f"{self.scenario.seed} network {variant}")
+            self._rng.seed(f"{self.scenario.seed} machines {variant}")
 
     def __enter__(self) -> Self:
         """Give the machines their directories, and silence the daemons' logs."""
@@ -334,7 +345,7 @@ class World:
         daemon.services = self.make_services(machine, daemon)
         self._cleanup.callback(daemon.services.loop.close)
         self.counts["daemons: started"] += 1
-        step = steps.DaemonUp(self.time.now_ms, machine.nodeid, claim)
+        step = steps.DaemonUp(self.time.now_ms, machine.nodeid, claim, machine.protocol)
         self._record_machine_change(machine, step, f"daemon {me.incarnation} starts")
         daemon.services.loop.run_ready()
         self.races.monitor_connectivity(machine, machine.daemon)

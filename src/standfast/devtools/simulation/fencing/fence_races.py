@@ -121,7 +121,7 @@ class FenceRaces:
         self._time.log_line(f"{machine.name} {verdict.because}")
         if verdict.stance is two_node_race.RaceAction.STAND_BACK:
             self._stood_back.add((daemon.incarnation, attempt[:2]))
-            self._fail(machine, daemon, attempt, verdict.because)
+            self._fail(machine, daemon, attempt, verdict.because, verdict.deferral)
             return
         if not self._clients.reaches_fence_devices(machine.nodeid):
             self._fail(machine, daemon, attempt, "no route to the device")
@@ -154,9 +154,11 @@ class FenceRaces:
     def _is_reported_off(self, machine: Machine, victim: Machine) -> bool:
         return not victim.powered and self._clients.reaches_fence_devices(machine.nodeid)
 
-    def _fail(self, machine: Machine, daemon: Daemon, attempt: AttemptId, text: str) -> None:
+    def _fail(
+        self, machine: Machine, daemon: Daemon, attempt: AttemptId, text: str, deferral: str = ""
+    ) -> None:
         daemon.attempts.discard(attempt)
-        self._feed(machine, daemon.incarnation, FenceAttemptEnded(attempt, False, text))
+        self._feed(machine, daemon.incarnation, FenceAttemptEnded(attempt, False, text, deferral=deferral))
 
     def _continue_later(
         self, ms: int, machine: Machine, daemon: Daemon, attempt: AttemptId, act: Callable[[], None]

@@ -18,7 +18,7 @@ def check_config_durability(history: Sequence[Step]) -> verdict.Verdict:
 
     Exceptions: in two-node mode each node may continue alone, and the higher version wins. A manually written
     file may replace an update or reuse its version. Diskless machines may lose an update at power-off if half
-    of the others never had it.
+    of the others never had it. Such a loss does not excuse that of an update made after the cluster was idle again.
     """
     disks: dict[NodeId, int] = {}
     active: dict[NodeId, int] = {}
@@ -46,6 +46,8 @@ def check_config_durability(history: Sequence[Step]) -> verdict.Verdict:
                 disks[step.nodeid] = 0
                 blank.add(step.nodeid)
                 restored = restored or 2 * sum(version >= newest for version in disks.values()) <= len(disks)
+            case steps.BecameIdle() if restored:
+                acknowledged, newest, restored = {}, 0, False
             case steps.BootConfigFetched():
                 disks[step.nodeid] = step.version
                 blank.discard(step.nodeid)

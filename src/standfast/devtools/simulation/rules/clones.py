@@ -184,13 +184,17 @@ class OneAtATime(InstanceRule):
         super().__init__(instances)
         self._due: set[ServiceName] = set()  # copies whose next stop is part of a rolling restart
         self._restarting: dict[ServiceName, Instance] = {}
-        self._named: set[str] = set()  # copies that an operator has restarted by name
+        self._named: set[str] = (
+            set()
+        )  # copies that an operator has restarted by name since the cluster was idle
 
     def check_step(self, step: Step) -> Iterator[str]:
         """Track which copies are restarting."""
         match step:
             case steps.OperatorRequestSent(operation="restart"):
                 self._named.add(step.service)
+            case steps.BecameIdle():
+                self._named.clear()
             case steps.ServiceReconfigBegan() | steps.StopDecided(goal="restart") if (
                 step.service not in self._named
             ):

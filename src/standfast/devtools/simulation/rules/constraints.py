@@ -15,8 +15,10 @@ from standfast.devtools.simulation.chronicle import ActualState
 from standfast.devtools.simulation.rules.instances import Instance, InstanceRule, passes_test
 from standfast.devtools.simulation.trees import list_elements
 from standfast.resources.special_attributes import INDEPENDENT
+from standfast.wire.protocol_versions import CLONES_SINCE
 
 UNPLANNED_WAIT_MS = 10_000  # how long an unplanned stop waits for dependents, on the fastest simulated clock
+STOP_ORDER_SINCE = CLONES_SINCE  # before this protocol, `depend` orders only starts
 
 
 class Colocation(InstanceRule):
@@ -93,6 +95,8 @@ class StartOrder(InstanceRule):
         """Look for a provider of each dependency."""
         if one.started_ms < inf:  # a change of a running service
             return
+        if self.instances.oldest_protocol < STOP_ORDER_SINCE:  # a dependency can end just before a start
+            return
         for rule in one.list_constraints(Relation.AFTER, with_soft=True):
             is_informed = not self.instances.was_troubled(one.nodeid)
             believed = self.instances.list_believed(
@@ -110,6 +114,8 @@ class StopOrder(InstanceRule):
     def check_stop(self, one: Instance) -> Iterator[str]:
         """Look for dependents that are left without a provider."""
         instances = self.instances
+        if instances.oldest_protocol < STOP_ORDER_SINCE:
+            return
         trouble_ms = instances.trouble_began_ms[one.nodeid] if instances.was_troubled(one.nodeid) else inf
         if one.is_leftover or instances.now_ms - min(one.failed_ms, trouble_ms) >= UNPLANNED_WAIT_MS:
             return

@@ -70,7 +70,7 @@ class _QuietPeriod:
         self._since_ms = 0
         self._up: set[NodeId] = set()
         self._machines: set[NodeId] = set()
-        self._failed_stop = False
+        self._failed_stops: set[tuple[NodeId, ServiceName]] = set()  # a new daemon repeats them
         self._whole: dict[NodeId, set[ServiceName]] = {}
         self._restarting: NodeId | None = None
         self._ran: set[ServiceName] = set()  # services fully running when the daemon exited
@@ -114,7 +114,13 @@ class _QuietPeriod:
             case steps.DaemonUp():
                 self._daemon_up(step)
             case steps.ServiceActionEnded(start=False, ok=False):
-                self._failed_stop = True
+                self._failed_stops.add((step.nodeid, step.service))
+            case steps.ServiceActionEnded(start=False):
+                self._failed_stops.discard((step.nodeid, step.service))
+                self._reset_period(step.at_ms)
+            case steps.PowerOff():
+                self._failed_stops = {stop for stop in self._failed_stops if stop[0] != step.nodeid}
+                self._reset_period(step.at_ms)
             case (
                 steps.OperatorRequestSent()
                 | steps.ServiceActionBegan()
@@ -131,7 +137,6 @@ class _QuietPeriod:
                 | steps.LinksChanged()
                 | steps.RunningServiceListLost()
                 | steps.FencingOverridden()
-                | steps.PowerOff()
                 | steps.PowerOn()
                 | steps.DaemonRejected()
                 | steps.ConfigWrittenToDisk()
@@ -147,7 +152,7 @@ class _QuietPeriod:
 
     def _daemon_down(self, step: steps.DaemonDown) -> None:
         is_calm = (
-            step.at_ms - self._since_ms >= CALM_MS and self._up == self._machines and not self._failed_stop
+            step.at_ms - self._since_ms >= CALM_MS and self._up == self._machines and not self._failed_stops
         )
         self._up.discard(step.nodeid)
         self._reset_period(step.at_ms)

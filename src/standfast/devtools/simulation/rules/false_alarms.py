@@ -21,6 +21,7 @@ from standfast.devtools.simulation.rules.node_faults import RECOVERY_MS
 from standfast.ids import NodeId, ServiceName
 from standfast.services.state.probation import PROBATION_MS_MAX
 from standfast.wire.health import Problem, ProblemKind
+from standfast.wire.protocol_versions import DISABLE_REASON_SINCE
 
 _REQUESTS: dict[str, tuple[str, ...]] = {
     ProblemKind.MAINTENANCE: ("maintenance on",),
@@ -119,7 +120,7 @@ class FalseAlarm(InstanceRule):
             case ProblemKind.SERVICE_FAILED | ProblemKind.SERVICE_UNSTABLE | "fencing limit":
                 return "failure" in events
             case ProblemKind.SERVICE_DISABLED:
-                return "failure" in events or (problem.planned and "disable" in events)
+                return self._explains_disabled_service(problem, events)
             case ProblemKind.SERVICE_FROZEN:
                 return "freeze" in events or any(
                     "node maintenance on" in self._events[n] for n in self._nodes
@@ -142,6 +143,13 @@ class FalseAlarm(InstanceRule):
             case _:
                 return not events.isdisjoint(_REQUESTS.get(topic, ()))
 
+    def _explains_disabled_service(self, problem: Problem, events: set[str]) -> bool:
+        """Return True if the status rightly attributes a disabled service to an operator, or to a failure."""
+        if not problem.planned:
+            return "failure" in events
+        may_have_lost_reason = self.instances.oldest_protocol < DISABLE_REASON_SINCE
+        return "disable" in events or (may_have_lost_reason and "failure" in events)
+
     def _is_faulty(self, nodeid: NodeId) -> bool:
         return self.instances.faults.is_faulty(nodeid, self.instances.now_ms)
 
@@ -149,7 +157,7 @@ class FalseAlarm(InstanceRule):
         """Return True unless the healthy nodes keep a majority after this many more failures."""
         votes = [node.votes for node in config.nodes if not self._is_faulty(node.nodeid)]
         has_other_votes = (
-            config.messaging.device or config.messaging.disk or self.instances.faults.setup.revoted
+            config.messaging.device or config.messaging.disk or self.instances.faults.are_votes_changed
         )
         return bool(has_other_votes) or 2 * sum(sorted(votes, reverse=True)[failures:]) <= sum(
             n.votes for n in config.nodes

@@ -26,7 +26,9 @@ class FencingPurpose(InstanceRule):
         self._beginnings: dict[str, str] = {}  # the node of each request that no other one contradicts
         self._ends: dict[str, str] = {}  # the node of each unanswered request
         self._withdrawn: set[str] = set()  # the nodes in standby or maintenance
-        self._condemned: set[NodeId] = set()  # by a policy or a command, until they lose power
+        self._condemned: set[NodeId] = (
+            set()
+        )  # by a policy or a command, until they lose power or the cluster is idle
 
     def check_step(self, step: steps.Step) -> Iterator[str]:
         """Follow the operators' decisions, and check each fencing."""
@@ -51,6 +53,8 @@ class FencingPurpose(InstanceRule):
                 self._condemned.update(nodes)
             case steps.NodeExpelled():
                 self._condemned.add(step.nodeid)
+            case steps.BecameIdle():
+                self._condemned.clear()
             case steps.PowerOff():
                 self._condemned.discard(step.nodeid)
             case steps.FenceBegan() if len(nodes) == 2 and f"node{step.nodeid}" in self._withdrawn:

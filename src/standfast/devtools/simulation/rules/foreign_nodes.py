@@ -34,6 +34,8 @@ def check_only_foreign_nodes_refused(history: Sequence[Step]) -> verdict.Verdict
                 claims[step.nodeid] = step.claim
             case steps.OperatorRequestSent(operation="full stop"):
                 is_stop_requested = True
+            case steps.BecameIdle():
+                is_stop_requested = False
             case steps.DaemonRejected() if is_stop_requested and step.text == str(
                 ReasonCode.JOIN_WHILE_HALTING()
             ):

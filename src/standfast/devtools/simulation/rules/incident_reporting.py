@@ -19,13 +19,13 @@ from standfast.ledger.incidents import build_incidents
 from standfast.ledger.report import build_report
 from standfast.wire.ledger import LedgerLine
 
-RULE = "I1"
+RULE = "E2"
 
 
 def check_one_incident_per_fault(
     scenario: Scenario, history: Sequence[steps.Step], lines: Sequence[LedgerLine], end_ms: int
 ) -> Verdict:
-    """I1: a fault that interrupts a service gives exactly one incident, and any other at most one.
+    """E2: a fault that interrupts a service gives exactly one incident, and any other at most one.
 
     The incident has the fault's node or service as its origin, and ends before the next fault.
     """

@@ -11,6 +11,7 @@ from math import inf
 
 from msgspec import Struct
 
+from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.conf.instances import get_configured_name, is_primary, make_primary_name
 from standfast.conf.model import Cluster, Service
 from standfast.conf.policy_model import AttributeRule, Comparison, Constraint, Relation, Role
@@ -141,7 +142,10 @@ class Instances:
         self.unfenced: list[Instance] = []  # their node has lost power, and the cluster cannot know that yet
         self.cut_off: set[NodeId] = set()  # fenced from the storage; what is left on them does not count
         self.fenced_for: set[ServiceName] = set()  # services that have had a node fenced
-        self.frozen: set[ServiceName] = set()  # services that an operator has asked to freeze
+        self.frozen: set[ServiceName] = (
+            set()
+        )  # that were frozen in the idle cluster, or asked to freeze since
+        self.oldest_protocol = PROTOCOL_VERSION  # of all daemons that have run
         self._names: set[ServiceName] = set()  # of the configured services
         self.trouble_began_ms: dict[NodeId, int] = {}
         self._troubles: defaultdict[NodeId, dict[str, float]] = defaultdict(dict)  # when each kind ended
@@ -212,6 +216,8 @@ class Instances:
                 self._activate_policy(step)
             case steps.OperatorRequestSent(operation="freeze"):
                 self.frozen.add(get_configured_name(ServiceName(step.service)))
+            case steps.BecameIdle():
+                self.frozen.intersection_update(step.frozen)
             case _:
                 self._process_node_step(step)
 
@@ -225,6 +231,8 @@ class Instances:
                 one.configs.append(step.config)
 
     def _process_node_step(self, step: Step) -> None:
+        if isinstance(step, steps.DaemonUp):
+            self.oldest_protocol = min(self.oldest_protocol, step.protocol)
         match step:
             case steps.MembershipChanged():
                 self._set_trouble(step.nodeid, "absent", step.at_ms if step.is_active else inf)

@@ -18,6 +18,7 @@ class NodeFaults:
         self.setup = steps.InitialSetup(0, two_node=False, disks=())
         self.disturbed: set[NodeId] = set()  # whose ability to run services the last step may change
         self.powered: set[NodeId] = set()
+        self.are_votes_changed = False  # by an operator, so that the majority does not tell who is quorate
         self._cuts: set[frozenset[NodeId]] = set()
         self._majority_since_ms: dict[NodeId, int] = {}
         self._members: set[NodeId] = set()
@@ -26,6 +27,9 @@ class NodeFaults:
         self._impaired: set[NodeId] = set()  # by a fault of agents or disks, since the cluster was idle
         self._unclean: set[NodeId] = set()  # whose rejoin does not avert their fencing
         self._faulty_until_ms: dict[NodeId, float] = {}
+        self._votes: dict[NodeId, int] = {}
+        self._daemons: set[NodeId] = set()  # that run
+        self._veterans: set[NodeId] = set()  # that have been members, and still have their files
 
     def is_faulty(self, nodeid: NodeId, at_ms: int) -> bool:
         """Return True if the node has a fault, or has not been a member for long enough since its last one."""
@@ -34,6 +38,7 @@ class NodeFaults:
     def process_step(self, step: steps.Step) -> None:
         """Advance past a step."""
         touched = self.disturbed = self._apply_fault(step)
+        self._track_witnesses(step)
         if isinstance(step, steps.MembershipChanged):
             (self._members.add if step.is_active else self._members.discard)(step.nodeid)
             self.disturbed = {step.nodeid}
@@ -57,13 +62,39 @@ class NodeFaults:
 
     def _has_lacked_majority(self, nodeid: NodeId, at_ms: int) -> bool:
         is_recent = at_ms < self._majority_since_ms.get(nodeid, inf) + RECOVERY_MS
-        return self.setup.revoted or (is_recent and not self.setup.two_node)
+        return self.are_votes_changed or (not self.setup.two_node and (is_recent or self._lacks_witnesses()))
+
+    def _lacks_witnesses(self) -> bool:
+        """Return True if only daemons that have never been members make up the majority.
+
+        They cannot confirm that no later state exists, so the others give up theirs (docs/dev/decisions/epochs.md).
+        """
+        witnesses = sum(self._votes.get(nodeid, 0) for nodeid in self._daemons & self._veterans)
+        return bool(self._daemons - self._veterans) and 0 < 2 * witnesses < sum(self._votes.values())
+
+    def _track_witnesses(self, step: steps.Step) -> None:
+        match step:
+            case steps.PolicyActivated():
+                self._votes = {node.nodeid: node.votes for node in step.config.nodes}
+            case steps.DaemonUp(claim=steps.ClaimedIdentity.TRUE):
+                self._daemons.add(step.nodeid)
+            case steps.DaemonDown() | steps.PowerOff():
+                self._daemons.discard(step.nodeid)
+            case steps.MembershipChanged(is_active=True):
+                self._veterans.add(step.nodeid)
+            case steps.DisklessFilesLost():
+                self._veterans.discard(step.nodeid)
+            case _:
+                pass
 
     def _apply_fault(self, step: steps.Step) -> set[NodeId]:
         """Record the beginning or end of a fault, and return its nodes."""
         match step:
             case steps.InitialSetup():
                 self.setup = step
+            case steps.OperatorRequestSent(changes_votes=True):
+                self.are_votes_changed = True
+                return self._update_isolation()
             case steps.PowerOn():
                 self.powered.add(step.nodeid)
             case steps.LinksChanged():
@@ -104,6 +135,6 @@ class NodeFaults:
                 all({other, end} not in self._cuts for end in cut) for other, _ in self.setup.disks
             )
             self._isolated |= (
-                cut if is_partial or self.setup.revoted else cut.difference(self._majority_since_ms)
+                cut if is_partial or self.are_votes_changed else cut.difference(self._majority_since_ms)
             )
         return before ^ self._isolated

@@ -25,7 +25,7 @@ from standfast.services.state.probation import PROBATION_MS_MAX
 from standfast.wire.ledger import FAILED_ALONE, PARTS_STOP, STOPPED_ALONE, UNCONFIRMED, LedgerLine
 from standfast.wire.reasons import ReasonCode
 
-RULE = "R1"
+RULE = "E1"
 SLACK_MS = 300  # report tolerance, in addition to its stated uncertainty
 CHECK_MS = (
     3500  # between two checks of a service, with their length: before the next one, something else may end it
@@ -181,7 +181,7 @@ def _get_instance(step: steps.ServiceActionBegan | steps.ServiceActionEnded | st
 
 
 def check_outages_reported(history: Sequence[Step], lines: Sequence[LedgerLine], end_ms: int) -> Verdict:
-    """R1: the report lists exactly the actual outages, with their duration and uncertainty."""
+    """E1: the report lists exactly the actual outages, with their duration and uncertainty."""
     if len(truncate_at_false_fencing(history)) < len(history):
         return make_held_verdict(RULE)  # a fence device misreported, so the cluster's own state is wrong
     instances = find_interruptions(lines)

@@ -4,6 +4,7 @@ Pure.
 """
 
 from collections.abc import Sequence
+from itertools import takewhile
 
 from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.chronicle import Step
@@ -23,10 +24,8 @@ NOTICE_MS = 1_500  # and by then it knows that it is not quorate
 
 def check_inquorate_node_stops(history: Sequence[Step]) -> Verdict:
     """S2: a node that cannot be quorate starts and fences nothing, and soon runs nothing that could be stopped."""
-    if isinstance(history[0], steps.InitialSetup) and (history[0].two_node or history[0].revoted):
-        return make_held_verdict("S2")  # each node is quorate alone, or operators decide which partition is
     lonely = _InquorateNodes()
-    for step in history:
+    for step in takewhile(_keeps_majority_rule, history):
         late = lonely.find_overdue_stop(step.at_ms)
         if late is not None:
             return make_broken_verdict(
@@ -50,6 +49,15 @@ def check_inquorate_node_stops(history: Sequence[Step]) -> Verdict:
                 pass
         lonely.process_step(step)
     return make_held_verdict("S2")
+
+
+def _keeps_majority_rule(step: Step) -> bool:
+    """Return False if a minority may be quorate from this step on: in two-node mode, or after a change of votes."""
+    match step:
+        case steps.InitialSetup(two_node=True) | steps.OperatorRequestSent(changes_votes=True):
+            return False
+        case _:
+            return True
 
 
 class _InquorateNodes:
@@ -124,12 +132,10 @@ def check_evicted_node_is_idle(history: Sequence[Step]) -> Verdict:
     started in their history. In two-node mode each node may continue alone. If operators change votes, they decide
     which nodes may continue. The votes of a quorum disk may also pass to the victim's partition.
     """
-    if isinstance(history[0], steps.InitialSetup) and (history[0].two_node or history[0].revoted):
-        return make_held_verdict("S2")
     started_ms = -1
     given_up: dict[NodeId, _EvictedNode] = {}
     taking_part: set[NodeId] = set()
-    for step in history:
+    for step in takewhile(_keeps_majority_rule, history):
         match step:
             case steps.StateAtPosition():
                 taking_part.add(step.nodeid)

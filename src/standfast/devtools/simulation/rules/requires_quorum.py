@@ -6,10 +6,12 @@ Pure.
 from collections import defaultdict
 from collections.abc import Sequence
 from itertools import combinations
+from math import inf
 
 from standfast.conf.instances import is_copy, make_primary_name
 from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.chronicle import Step
+from standfast.devtools.simulation.rules.quorate import STOP_BOUND_MS
 from standfast.devtools.simulation.rules.verdict import Verdict, make_broken_verdict, make_held_verdict
 from standfast.devtools.simulation.trees import is_shared
 from standfast.ids import NodeId, ServiceName
@@ -39,13 +41,16 @@ class QuorumServices:
 
 
 def check_overlaps_end(history: Sequence[Step]) -> Verdict:
-    """V1: a resource is on two machines only while one of them is lost, and until its stop after the merge."""
+    """V1: a resource is on two machines only while one of them is lost, and until its stop after the merge.
+
+    That stop may take as long as any other. If it fails, the resource stays until an operator removes it.
+    """
     holders: defaultdict[str, dict[NodeId, ServiceName]] = defaultdict(dict)
     overlapping: set[str] = set()
-    stopping: set[tuple[NodeId, ServiceName]] = set()  # an agent may take long for that, or fail
-    contact, waived = _Contact(), QuorumServices()
+    contact, stops, waived = _Contact(), _Stops(), QuorumServices()
     for step in history:
         contact.process_step(step)
+        stops.process_step(step)
         added = None
         match step:
             case steps.ConfigActivatedOnNode():
@@ -57,10 +62,6 @@ def check_overlaps_end(history: Sequence[Step]) -> Verdict:
                 holders[step.resource][step.nodeid] = step.service
                 if waived.may_overlap(*holders[step.resource].items()):
                     overlapping.add(step.resource)
-            case steps.AgentCalled(operation=AgentOperation.STOP):
-                stopping.add((step.nodeid, step.service))
-            case steps.AgentCalled(starts=True):
-                stopping.discard((step.nodeid, step.service))
             case steps.PowerOff():
                 for holding in holders.values():
                     holding.pop(step.nodeid, None)
@@ -71,7 +72,7 @@ def check_overlaps_end(history: Sequence[Step]) -> Verdict:
             for pair in combinations(holders[resource].items(), 2):
                 (first, _), (second, _) = pair
                 text = f"{resource} is on nodes {first} and {second}"
-                if resource != added and not stopping.isdisjoint(pair):
+                if resource != added and any(stops.is_pending(*holder, step.at_ms) for holder in pair):
                     continue
                 if not waived.may_overlap(*pair):
                     return make_broken_verdict("V1", step.at_ms, f"{text}, and now requires fencing")
@@ -113,6 +114,30 @@ def check_failover_without_fencing(history: Sequence[Step]) -> Verdict:
             case _:
                 pass
     return make_held_verdict("V2")
+
+
+class _Stops:
+    """Tracks the services whose stop is in progress on a machine, or has failed there."""
+
+    def __init__(self) -> None:
+        self._until_ms: dict[tuple[NodeId, ServiceName], float] = {}
+
+    def is_pending(self, nodeid: NodeId, service: ServiceName, now_ms: int) -> bool:
+        return now_ms <= self._until_ms.get((nodeid, service), -inf)
+
+    def process_step(self, step: Step) -> None:
+        match step:
+            case steps.AgentCalled(operation=AgentOperation.STOP):
+                key = step.nodeid, step.service
+                self._until_ms[key] = max(self._until_ms.get(key, 0), step.at_ms + STOP_BOUND_MS)
+            case steps.ServiceActionEnded(start=False, ok=False):
+                self._until_ms[step.nodeid, step.service] = inf
+            case steps.AgentCalled(starts=True) | steps.ServiceActionEnded(start=False):
+                self._until_ms.pop((step.nodeid, step.service), None)
+            case steps.PowerOff():
+                self._until_ms = {key: ms for key, ms in self._until_ms.items() if key[0] != step.nodeid}
+            case _:
+                pass
 
 
 class _Contact:

@@ -16,7 +16,6 @@ from standfast.ids import NodeId, ServiceName
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
 S = ServiceName("service:s")
 THREE = InitialSetup(0, two_node=False, disks=((A, 1), (B, 1), (C, 1)))
-REVOTED = InitialSetup(0, two_node=False, disks=THREE.disks, revoted=True)
 PAIR = InitialSetup(0, two_node=True, disks=((A, 1), (B, 1)))
 LATER = 100_000
 ON = (THREE, PowerOn(1, A), PowerOn(1, B), PowerOn(1, C))

@@ -76,7 +76,6 @@ from standfast.devtools.simulation.rules.tests.histories import (
     LATER,
     ON,
     PAIR,
-    REVOTED,
     THREE,
     UNKNOWN,
     UP,
@@ -152,7 +151,6 @@ LONELY = QuorumReachability(50, A, quorate=False)
     ("stops something", (*UP, *QUORATE, LONELY, ServiceActionBegan(9_000, A, S, start=False)), HELD),
     ("whom it hears is not known", (*UP, ServiceActionBegan(9_000, A, S, start=True)), UNKNOWN),
     ("one half of two", (PAIR, *UP[1:], *QUORATE, A_HAS_IT, LONELY, RecoveryPeriodEnded(LATER)), HELD),
-    ("a part that operators vouch for", (REVOTED, *UP[1:], *QUORATE, A_HAS_IT, LONELY, RecoveryPeriodEnded(LATER)), HELD),
 ])  # fmt: skip
 def test_no_quorum_no_services(history: tuple[Step, ...], judgement: RuleOutcome) -> None:
     assert check_inquorate_node_stops(history).judgement is judgement
@@ -172,7 +170,6 @@ TAKES_PART = StateAtPosition(5, B, (1, 1, 1), 0)
                          FenceBegan(9_000, B, A)), BROKEN),
     ("had not taken part", (*UP, FenceBegan(10, A, B), TAKES_PART, ServiceActionBegan(9_000, B, S, start=True)), HELD),
     ("one half of two", (PAIR, *UP[1:], TAKES_PART, FenceBegan(10, A, B), FenceBegan(9_000, B, A)), HELD),
-    ("operators change votes", (REVOTED, *UP[1:], TAKES_PART, FenceBegan(10, A, B), FenceBegan(9_000, B, A)), HELD),
 ])  # fmt: skip
 def test_who_is_given_up_rests(history: tuple[Step, ...], judgement: RuleOutcome) -> None:
     assert check_evicted_node_is_idle(history).judgement is judgement
