@@ -39,7 +39,11 @@ from standfast.devtools.simulation.rules.convergence import (
     ServiceExemptions,
     find_convergence_violations,
 )
-from standfast.devtools.simulation.rules.daemon_restarts import describe_difference, list_outcomes
+from standfast.devtools.simulation.rules.daemon_restarts import (
+    describe_difference,
+    find_lasting_difference,
+    list_outcomes,
+)
 from standfast.devtools.simulation.rules.fencing import truncate_at_false_fencing
 from standfast.devtools.simulation.rules.rules import evaluate_rules
 from standfast.devtools.simulation.rules.verdict import RuleOutcome, format_verdict
@@ -185,13 +189,10 @@ def _compare_with_control(scenario: Scenario, outcomes: list[frozenset[str]]) ->
             return ()
         restarted.append(_replay_operations(scenario, variant, is_skipped=False))
         controls.append(_replay_operations(scenario, variant, is_skipped=True))
-    for number in range(min(map(len, restarted + controls))):
-        if {one[number] for one in restarted}.isdisjoint(one[number] for one in controls):
-            if any(one[:number] != outcomes[:number] for one in restarted + controls):
-                break
-            difference = describe_difference(outcomes[number], controls[0][number])
-            return (f"S9 after operation {number + 1}, {scenario.operations[number]}: {difference}",)
-    return ()
+    if (number := find_lasting_difference(restarted, controls)) is None:
+        return ()
+    difference = describe_difference(outcomes[number], controls[0][number])
+    return (f"S9 after operation {number + 1}, {scenario.operations[number]}: {difference}",)
 
 
 def _replay_operations(scenario: Scenario, variant: int, *, is_skipped: bool) -> list[frozenset[str]]:

@@ -55,6 +55,20 @@ def list_outcomes(history: Sequence[Step]) -> list[frozenset[str]]:
     return outcomes
 
 
+def find_lasting_difference(
+    restarted: Sequence[list[frozenset[str]]], controls: Sequence[list[frozenset[str]]]
+) -> int | None:
+    """Return the first operation on which the runs disagree, if no run with restarts agrees there with any without.
+
+    Any other disagreement is a race, after which the runs are not comparable.
+    """
+    for number, outcomes in enumerate(zip(*restarted, *controls, strict=False)):
+        if len(set(outcomes)) > 1:
+            is_lasting = set(outcomes[: len(restarted)]).isdisjoint(outcomes[len(restarted) :])
+            return number if is_lasting else None
+    return None
+
+
 def describe_difference(restarted: frozenset[str], control: frozenset[str]) -> str:
     """Return how an operation's outcome after a restart of daemons differs from the one without the restart."""
     only_with, only_without = (

@@ -25,6 +25,7 @@ from standfast.wire.protocol_versions import DISABLE_REASON_SINCE
 
 _REQUESTS: dict[str, tuple[str, ...]] = {
     ProblemKind.MAINTENANCE: ("maintenance on",),
+    "watchdogs in maintenance": ("maintenance on",),
     ProblemKind.FULL_STOP: ("full stop",),
     ProblemKind.NODE_STANDBY: ("drain",),
     ProblemKind.NODE_MAINTENANCE: ("node maintenance on",),
@@ -105,6 +106,8 @@ class FalseAlarm(InstanceRule):
                 return self._may_lack_quorum(config, failures=0)
             case ProblemKind.QUORUM_AT_RISK:
                 return self._may_lack_quorum(config, failures=1)
+            case ProblemKind.OVERRIDE:  # the only one that is simulated
+                return self.instances.faults.are_votes_changed
             case ProblemKind.SERVICE_STOPPED | ProblemKind.SERVICE_WAITING:
                 return not self._runs_steadily(service, config)
             case ProblemKind.SERVICE_DEGRADED:

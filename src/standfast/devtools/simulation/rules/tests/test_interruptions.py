@@ -179,6 +179,7 @@ def test_node_that_can_serve_nothing_spares_its_only_peer(history, is_broken):
     ("node-offline", "node2", (steps.PowerOff(2, B),), B_REBOOTED),
     ("no-quorum", "", (steps.PowerOff(2, B), steps.PowerOff(2, C)), C_ISOLATED),
     ("quorum-at-risk", "", C_ISOLATED, B_REBOOTED),
+    ("override", "node3", decide("expected", ""), decide("leave", "")),
     ("node-standby", "node2", decide("drain", "node2"), decide("drain", "node3")),
     ("service-stopped", S, (CRASH,), (CRASH, *restart(S))),
     ("service-recovering", S, (CRASH,), restart(S, 8_000)),
