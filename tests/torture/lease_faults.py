@@ -13,7 +13,7 @@ from random import Random
 from tests.torture.clones.judge import CloneJudge
 from tests.torture.expectations import DRAINED
 from tests.torture.judge import Violation
-from tests.torture.operations import choose_node, inject_fault
+from tests.torture.operations import choose_node
 from tests.torture.trial import Trial
 from tests.torture.workload import MARKER, WATCHDOG_S, map_servers
 
@@ -62,7 +62,7 @@ def fail_stops(trial: Trial, rng: Random) -> None:
     """Isolate a node whose scripts fail or hang when they are stopped, so that only its watchdog ends their servers."""
     owner = _choose_owner(trial, rng, "script")
     with _expect_failover(trial, owner):
-        inject_fault(trial, owner, rng.choice(("failed-stop", "hung-stop")))
+        _break_stops(trial, owner, rng.choice(("failed-stop", "hung-stop")))
         _cut_links(trial, owner, trial.names)
 
 
@@ -169,7 +169,7 @@ def change_timeout_and_isolate(trial: Trial, rng: Random) -> None:
     """Isolate a node whose stops hang while the watchdog's timeout changes, so that it may know either value."""
     owner = _choose_owner(trial, rng, "script")
     with _expect_failover(trial, owner):
-        inject_fault(trial, owner, "hung-stop")
+        _break_stops(trial, owner, "hung-stop")
         change_watchdog_timeout(trial, rng)
         trial.watch(rng.uniform(0.5, 4), until=lambda: not trial.pending)
         _cut_links(trial, owner, trial.names)
@@ -260,6 +260,12 @@ def _cut_links(trial: Trial, node: str, peers: Collection[str]) -> None:
         trial.note_injection("cut link", end)
     for other in others:
         trial.nodes.cut_link(node, other)
+
+
+def _break_stops(trial: Trial, node: str, fault: str) -> None:
+    """Make the stops of all scripts fail or hang on this node, until it is reset or the faults end."""
+    trial.log(f"inject {fault} into {node}")
+    trial.workload.inject_fault(trial.boot_ids[node].strip(), fault)
 
 
 def _signal_daemon(trial: Trial, node: str, number: signal.Signals) -> None:
