@@ -112,3 +112,33 @@ def test_leaders_fail_over_alone_and_the_merge_restarts_no_follower(rig: Rig) ->
     eventually(lambda: all(is_settled(rig, name) for name in NAMES))
     eventually(lambda: rig.holders() == ("vapp1",) and list_pids("3") == proxy)
     assert list_pids("12") == followers
+
+
+def test_lone_node_warns_of_its_changes_and_does_not_strand_its_address(rig: Rig) -> None:
+    def run(command: str) -> str:
+        return " ".join(rig.shell("vapp1", f"standfast {command} 2>&1; echo status $?").split())
+
+    eventually(lambda: all(is_settled(rig, name) for name in NAMES))
+    assert "only vapp1 has" not in run("node attribute set vapp1 rack=a")
+    rig.shell("vapp1", "standfast service move vip vapp2")
+    rig.lab.kill("vapp2")
+    eventually(lambda: ADDRESS in rig.shell("vapp1", "ip -o address"))
+
+    plan = run("resource add vip hook name=notify after_start=/bin/true --yes")
+    assert "service:vip keeps running unchanged" in plan
+    assert "only vapp1 has stored this change" in plan
+    assert "vip: its change is not applied" in run("status")
+    for command in (
+        "service restart vip",
+        "service restart vip db1",
+        "service ban vip vapp1",
+        "node standby vapp1 --yes",
+    ):
+        assert "vip could not start again" in run(command)
+    assert ADDRESS in rig.shell("vapp1", "ip -o address")
+
+    run("fence confirm vapp2 --yes")
+    for command in ("service disable db1", "node attribute set vapp1 rack=b", "cluster maintenance on"):
+        answer = run(command)
+        assert "only vapp1 has stored this change" in answer
+        assert answer.endswith("status 0")

@@ -53,7 +53,11 @@ class ChangeAcknowledgement(Struct, frozen=True, kw_only=True):
     def execute(self, context: Context, plan: AcknowledgementPlan) -> None:
         """Store the change on the nodes. Raises StandfastError."""
         if plan.changed:
-            write_attribute(context.ask, build_acknowledgement_write(self.problem, plan.acknowledgement))
+            write_attribute(
+                context.ask,
+                build_acknowledgement_write(self.problem, plan.acknowledgement),
+                context.reporter.warn,
+            )
 
     def _find_problem(self, status: Status) -> Problem:
         if status.protocol < ACKNOWLEDGEMENTS_SINCE:

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from standfast.alerting.problem_builder import build_warning
 from standfast.cluster.config.staging import get_target_config
 from standfast.cluster.config.startup_offer import describe_offer_obstacle
-from standfast.cluster.explanation.service_reason import describe_handover_wait, describe_stranding
+from standfast.cluster.explanation.service_reason import describe_stranding
 from standfast.cluster.fencing.fence_waivers import requires_fencing
 from standfast.cluster.fencing.service_release import index_stranded_services
 from standfast.cluster.participant import Participant
@@ -82,16 +82,10 @@ def _is_offering(state: ClusterState, member: Member) -> bool:
 
 
 def _list_stranded_services(state: ClusterState) -> Iterator[Problem]:
-    """Yield the running services that would not start again. A wait for a handover has its own warning."""
+    """Yield the running services that would not start again before a fencing."""
     for record in filter(None, map(state.service, index_stranded_services(state))):
-        is_running = (
-            record.state is ServiceState.STARTED and record.owner is not None and state.member(record.owner)
-        )
-        if (
-            is_running
-            and not describe_handover_wait(record, state)
-            and (wait := describe_stranding(record, state))
-        ):
+        is_running = record.state is ServiceState.STARTED and record.owner and state.member(record.owner)
+        if is_running and (wait := describe_stranding(record, state)):
             is_changed = record.running_definition != record.definition
             effect = "its change is not applied, and it" if is_changed else "it"
             warning = WarningFields(f"{effect} cannot restart or fail over: {wait.problem}", wait.remedy)

@@ -11,7 +11,7 @@ from standfast.alerting.service_problems import build_unstable_service_problem
 from standfast.cluster.explanation.fencing_limit_status import list_fencing_limit_problems
 from standfast.cluster.explanation.lone_node_status import list_lone_node_problems
 from standfast.cluster.explanation.service_cause import convert_reason_to_cause
-from standfast.cluster.explanation.service_reason import describe_handover_wait
+from standfast.cluster.explanation.service_reason import describe_handover_wait, describe_stranding
 from standfast.cluster.explanation.victim_text import describe_unstopped_services
 from standfast.cluster.explanation.watchdog_status import list_watchdog_warnings
 from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
@@ -234,10 +234,14 @@ def _list_conflict_warnings(config: Cluster) -> tuple[Problem, ...]:
 
 
 def _list_handover_wait_warnings(state: ClusterState) -> Iterator[Problem]:
-    """Yield a warning for each service that appears started and is waiting for a handover."""
+    """Yield a warning for each service that appears started and is waiting for a handover, but for no fencing."""
     for record in state.services:
         is_marked = record.state is ServiceState.STARTED and (record.added_in or record.takes_from)
-        if is_marked and (wait := describe_handover_wait(record, state)):
+        if (
+            is_marked
+            and (wait := describe_handover_wait(record, state))
+            and not describe_stranding(record, state)
+        ):
             warning = replace(wait, problem=f"it cannot change or fail over yet: it {wait.problem}")
             yield build_warning(record.name, warning, topic="handover", page="services")
 

@@ -267,14 +267,14 @@ def _list_manual_steps(state: ClusterState, forecast: RequestForecast, renames: 
                 f"{advise_on_failed_stop(record, state)}"
             )
     for record in forecast.after.services:
-        if record.owner is not None and (wait := describe_handover_wait(record, forecast.after)):
-            yield f"{record.name} cannot start, change or fail over: it {wait.text}"
-        elif _is_changed(state, record) and (wait := describe_stranding(record, forecast.after)):
+        if _is_changed(state, record) and (wait := describe_stranding(record, forecast.after)):
             is_running = record.state is ServiceState.STARTED
             effect = (
                 "keeps running unchanged, and cannot restart or fail over" if is_running else "cannot start"
             )
             yield f"{record.name} {effect}: {wait.text}"
+        elif record.owner is not None and (wait := describe_handover_wait(record, forecast.after)):
+            yield f"{record.name} cannot start, change or fail over: it {wait.text}"
     for update in list_inactive_updates(state):
         if update.version > state.config.config_version:
             yield f"this update discards version {update.version} of {update.node}, which is not active"

@@ -134,10 +134,15 @@ def _describe_move(
     else:
         is_requested = any(state.name_of(drain.nodeid) in (source, target) for drain in request)
     is_live = {action.action for action in actions} == {Action.MIGRATE}
+    is_stopped = source and any(action.action is Action.STOP for action in actions)
+    stranding = describe_stranding(last, after) if last is not None and is_stopped else None
+    target = None if stranding else target  # a start that waits for a handover already has an owner
     others = "" if target else ", ".join(_list_nodes_in_same_role(after, name))
     # Released consoles look for "while it runs" and "restart" in these texts.
     if is_live:
         because = "while it runs"
+    elif stranding:
+        because = f"it will remain stopped: {stranding.text}"
     elif others:
         because = f"it stops; the clone continues on {others}"
     elif target is None:
@@ -153,9 +158,6 @@ def _describe_move(
         warnings.append(loss)
     if obstacle := describe_obstacle(state, name, target):
         warnings.append(f"it cannot start on {target}: {obstacle}")
-    elif before and source and not target and (stranding := describe_stranding(before, state)):
-        obstacle = stranding.text
-        because = f"it will remain stopped: {obstacle}"
     if before and would_stop_cause_fencing(state, before):
         warnings.append(f"{source} is fenced if it cannot store the replication record")
     for warning in warnings:
@@ -167,7 +169,7 @@ def _describe_move(
         because=because,
         keeps_running=is_live,
         is_redundant=bool(others),
-        obstacle=obstacle,
+        obstacle=stranding.text if stranding else obstacle,
         loss=loss,
     )
 

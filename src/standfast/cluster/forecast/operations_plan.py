@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from standfast.cluster.forecast.dry_run import DryRunCluster
 from standfast.cluster.forecast.move_plan import describe_moves
+from standfast.cluster.forecast.request_forecast import has_stopped_stranded_service
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import is_copy, make_primary_name
 from standfast.ids import NodeId, ServiceName
@@ -54,6 +55,8 @@ def _try_request(dry_run: DryRunCluster, request: ServiceRequest) -> str:
     after = dry_run.state
     outcome = next((one for one in reversed(after.outcomes) if one.request == request.id), None)
     if outcome is None:
+        if has_stopped_stranded_service(after, dry_run.actions[count:]):
+            return ""
         obstacle = "a member is not responding; see: standfast status"
     elif outcome.code not in (Code.SUCCESS, Code.RUNNING):
         obstacle = str(outcome.text) or RESULTS[outcome.code]

@@ -62,12 +62,8 @@ def forecast_request(
     obstacle = str(find_epoch_obstacle(state) or "a member is not responding; see: standfast status")
     if outcome is not None:
         obstacle = "" if outcome.code is Code.SUCCESS else str(outcome.text) or RESULTS[outcome.code]
-    elif (
-        not index_stranded_services(dry_run.state)
-        .keys()
-        .isdisjoint(action.service for action in dry_run.actions)
-    ):
-        obstacle = ""  # the request is carried out as far as the stop, and then waits for a fencing
+    elif has_stopped_stranded_service(dry_run.state, dry_run.actions):
+        obstacle = ""
     return RequestForecast(
         id=compute_plan_fingerprint(state),
         actions=tuple(dry_run.actions) if not obstacle else (),
@@ -76,6 +72,11 @@ def forecast_request(
         obstacle=obstacle,
         in_transition=tuple(dict.fromkeys(action.service for action in first.actions)),
     )
+
+
+def has_stopped_stranded_service(after: ClusterState, actions: Iterable[PlannedAction]) -> bool:
+    """Return True if a request has no answer because it has stopped a service whose start waits for a fencing."""
+    return not index_stranded_services(after).keys().isdisjoint(action.service for action in actions)
 
 
 def forecast_attribute_writes(state: ClusterState, writes: Iterable[NodeAttribute]) -> RequestForecast:

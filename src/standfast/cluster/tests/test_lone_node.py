@@ -7,6 +7,7 @@ from standfast.cluster.explanation.lone_node_status import describe_pending_offe
 from standfast.cluster.explanation.status_warnings import list_status_warnings
 from standfast.cluster.forecast.config_plan import build_config_plan
 from standfast.cluster.forecast.move_plan import forecast_moves
+from standfast.cluster.forecast.operations_plan import plan_operations
 from standfast.cluster.forecast.request_forecast import forecast_request
 from standfast.cluster.state import ConfigRequest, DrainRequest
 from standfast.cluster.tests.test_requires_quorum import DB, FENCED_VIP, VIP, UnfencedCluster, make_service
@@ -14,6 +15,7 @@ from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.operations import Operation
 
 NEW_VIP = make_service("vip", 5)
+RESTART = ServiceRequest(id="r", operation=Operation.RESTART, service="service:vip", asked_by=1)
 ABSENCES = [("dies 2",), ("dies 2", "override 2 by=1"), ("leave 2", "dies 2")]
 
 
@@ -211,7 +213,7 @@ def test_undoing_the_change_ends_the_wait(degraded):
 @pytest.mark.parametrize(
     "cause",
     [
-        ServiceRequest(id="r", operation=Operation.RESTART, service="service:vip", asked_by=1),
+        RESTART,
         DrainRequest(id="r", asked_by=1, nodeid=1, drained=True),
     ],
 )
@@ -221,6 +223,26 @@ def test_forecast_gives_the_commands_a_reason_to_refuse(degraded, cause):
     (move,) = forecast_moves(degraded.state, cause).moves
     assert (move.source, move.target) == ("node1", None)
     assert "standfast fence confirm node2" in move.obstacle
+
+
+def test_forecast_of_several_restarts_gives_the_same_reason(degraded):
+    degraded.update(NEW_VIP, DB)
+    (move,) = plan_operations(degraded.state, [RESTART]).moves
+    assert "standfast fence confirm node2" in move.obstacle
+
+
+def test_address_that_is_taken_from_a_fenced_service_waits_too():
+    services = make_service("vip", 1, 2), make_service("db", 3, requires="fencing")
+    cluster = UnfencedCluster(*services)
+    cluster.update(VIP, make_service("db", 2, 3, requires="fencing"))
+    cluster.tell("dies 2")
+    assert "cannot restart or fail over: node2 must be fenced" in "".join(
+        plan_update(cluster, *services).needs
+    )
+    cluster.update(*services)
+    assert sorted(index_warnings(cluster)) == ["one-disk", "stranded:service:vip"]
+    (move,) = forecast_moves(cluster.state, RESTART).moves
+    assert (move.target, bool(move.obstacle)) == (None, True)
 
 
 @pytest.mark.parametrize("is_follower", [False, True])

@@ -38,6 +38,7 @@ from standfast.wire.control import protocol as control
 from standfast.wire.control.maintenance import ChangeMaintenance, ChangeNodeMaintenance, MaintenanceAction
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.control.why_not_elsewhere import AlternativeNodes
+from standfast.wire.health import Check
 from standfast.wire.operations import Code
 from standfast.wire.protocol_versions import (
     DECLARATION_SINCE,
@@ -169,6 +170,11 @@ class ServiceHandler:
         def settle(outcome: Outcome) -> None:
             surveyed = self._context.get_participant().session.state
             if surveyed and call.action is MaintenanceAction.PROBE and outcome.code is Code.SUCCESS:
+                for member in surveyed.members:
+                    if any(remark.check == Check.CONFIG_PENDING for remark in member.remarks):
+                        node = surveyed.name_of(member.nodeid)
+                        text = f"the newer configuration of {node} is activated afterwards, and may restart services"
+                        reply(control.Progress(f"warning: {text}"))
                 self._forecaster.predict_maintenance_end(surveyed, reply)
             else:
                 reply(build_acknowledgement(outcome))

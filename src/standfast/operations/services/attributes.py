@@ -72,7 +72,7 @@ class ChangeAttribute(Struct, frozen=True, kw_only=True):
     def execute(self, context: Context, plan: AttributePlan) -> None:
         """Make the writes. Raises StandfastError."""
         for write in plan.writes:
-            write_attribute(context.ask, write)
+            write_attribute(context.ask, write, context.reporter.warn)
         overriding = [one.value for one in plan.current[-1:] if one.kind is AttributeKind.TRANSIENT]
         if overriding and self.value is not None and not self.transient:
             context.reporter.warn(

@@ -28,4 +28,4 @@ class SetServiceLock(Struct, frozen=True, kw_only=True):
 
     def execute(self, context: Context, _plan: bool = True) -> str:
         """Set the lock, and return the daemon's warning or "". Raises StandfastError."""
-        return request_change(context.ask, LockServices(locked=self.locked))
+        return request_change(context.ask, LockServices(locked=self.locked), context.reporter.warn)
