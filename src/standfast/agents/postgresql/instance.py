@@ -43,7 +43,7 @@ _BINDIRS = ("/usr/lib/postgresql/{}/bin", "/usr/pgsql-{}/bin")
 _LABEL_CHECKPOINT = re.compile(r"^CHECKPOINT LOCATION: ([0-9A-F]{1,8}/[0-9A-F]{1,8})$", re.MULTILINE)
 _CONTROL = struct.Struct("=Q8xi12xQ8xI")  # system_identifier, state, checkPoint and its timeline
 _SEGMENT_HEADER = struct.Struct("=32xII")  # xlp_seg_size and xlp_xlog_blcksz
-_DB_SHUTDOWNED, _DB_IN_PRODUCTION = 1, 6
+_DB_SHUTDOWNED, _DB_SHUTDOWNED_IN_RECOVERY, _DB_IN_ARCHIVE_RECOVERY, _DB_IN_PRODUCTION = 1, 2, 5, 6
 
 
 class ArchiveSettings(Struct, frozen=True):
@@ -62,6 +62,16 @@ class ArchiveProgress(Struct, frozen=True):
     pending: tuple[str, ...] = ()
 
 
+class Following(Struct, frozen=True):
+    """The newest timeline that a copy has received from another one, and its files when it was last seen as a standby."""
+
+    identity: str
+    timeline: int
+    fingerprint: str = ""
+    signal_ns: int = 0  # the change time of standby.signal
+    started_ns: int = 0  # the modification time of postmaster.opts
+
+
 class LocalState(Struct, kw_only=True):
     """What the agent remembers between calls. It is outside the data directory, and its loss must be harmless."""
 
@@ -77,6 +87,8 @@ class LocalState(Struct, kw_only=True):
     settings: dict[str, str] = {}  # from the administrator's files
     settings_digest: str = ""  # of these files
     source: str = ""
+    following: Following | None = None  # see left_recovery.py
+    promotion_origin: str = ""  # of the last timeline that the agent has begun on this copy
     standby_names: str = ""  # synchronous_standby_names, as last written
     loaded_standby_names: str = ""  # the last written value that the server has shown
     barrier: tuple[int, int, int] | None = None  # term, revision and position
@@ -98,6 +110,7 @@ class ControlFile(Struct, frozen=True):
     is_in_production: bool = False  # a primary is running, or has crashed
     checkpoint: int = 0
     timeline: int = 0  # of the checkpoint
+    is_in_recovery: bool = False  # a standby is running, has crashed, or was shut down
 
 
 class Postmaster(Struct, frozen=True):
@@ -230,7 +243,7 @@ class Instance:
     def read_control_file(self) -> ControlFile:
         """Return the control file, with an empty identity if there is none."""
         try:
-            identity, state, *checkpoint = _CONTROL.unpack_from(
+            identity, state, checkpoint, timeline = _CONTROL.unpack_from(
                 (self.data / "global/pg_control").read_bytes()
             )
         except (FileNotFoundError, NotADirectoryError, struct.error):
@@ -240,7 +253,9 @@ class Instance:
             make_declared_identity(str(identity), token),
             state == _DB_SHUTDOWNED,
             state == _DB_IN_PRODUCTION,
-            *checkpoint,
+            checkpoint,
+            timeline,
+            state in (_DB_SHUTDOWNED_IN_RECOVERY, _DB_IN_ARCHIVE_RECOVERY),
         )
 
     def has_recorded_lineage(self) -> bool:
@@ -267,13 +282,17 @@ class Instance:
         control = self.read_control_data()
         return int(control["Bytes per WAL segment"]), int(control["WAL block size"])
 
-    def refresh_data_id(self) -> None:
-        """Assign a new `data_id` if the files were replaced or set back. The server must not be running."""
+    def read_fingerprint(self) -> str:
+        """Return a text that changes when the data directory is replaced, even by a copy of itself."""
         files = [str(path) for path in (self.data, self.data / "global/pg_control") if path.exists()]
         fingerprint = self.run(("stat", "--format=%.9W", *files)) if files else ""
         if len(files) > 1:  # not every file system records the time of creation
             fingerprint += str(Path(files[1]).stat().st_ino)
-        state, checkpoint = self.state, self._read_start_checkpoint()
+        return fingerprint
+
+    def refresh_data_id(self) -> None:
+        """Assign a new `data_id` if the files were replaced or set back. The server must not be running."""
+        state, fingerprint, checkpoint = self.state, self.read_fingerprint(), self._read_start_checkpoint()
         if not state.data_id or fingerprint != state.fingerprint or checkpoint < state.checkpoint:
             state.data_id = os.urandom(8).hex()
         state.fingerprint, state.checkpoint = fingerprint, checkpoint

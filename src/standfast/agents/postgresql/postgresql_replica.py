@@ -35,6 +35,7 @@ from standfast.agents.postgresql.conditions import (
     add_service_conditions,
 )
 from standfast.agents.postgresql.instance import Instance, switch_user, update_file
+from standfast.agents.postgresql.left_recovery import describe_left_recovery, has_left_recovery
 from standfast.agents.postgresql.liveness import check_liveness
 from standfast.agents.postgresql.observer_process import maintain_observer, stop_observer
 from standfast.agents.postgresql.progress import ROUND_S, read_stall_timeout_s
@@ -121,6 +122,8 @@ def _start(instance: Instance, out: TextIO) -> None:
         # After a restore or upgrade a seed follows, which a warning would outlast. The report has the problem too.
         if get_base_identity(instance.order.identity) == instance.order.identity:
             contract.warn(out, problem)
+        if has_left_recovery(instance):  # clients could take its server for the primary
+            processes.stop_server(instance, out, time_left_s(instance.env) / 2)
     elif not _is_server_recorded(instance) and not processes.is_worker_running(instance, "rebuild"):
         _restart_as_standby(instance, out)
     with processes.switch_to_root():
@@ -223,6 +226,10 @@ def _check_status(instance: Instance, _out: TextIO) -> None:
             if record.exists() and not instance.state.is_rewound:
                 raise
             return  # empty, or being rebuilt
+    if has_left_recovery(instance):
+        instance.load_state()  # a promotion may have begun since the state was read
+        if has_left_recovery(instance):  # it must not be adopted as the primary
+            raise OperationError(Exit.GENERIC, describe_left_recovery(instance))
     check_liveness(instance)
     if not instance.is_standby():
         raise OperationError(Exit.RUNNING_PRIMARY, "PostgreSQL is the primary")

@@ -11,6 +11,7 @@ from typing import TextIO
 from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s
 from standfast.agents.postgresql import archive, settings, slots, sql
 from standfast.agents.postgresql.instance import Instance, is_recent, read_text, update_file
+from standfast.agents.postgresql.left_recovery import has_left_recovery
 from standfast.agents.postgresql.locked_standby import inspect_standby
 from standfast.agents.postgresql.lowered_limits import apply_lowered_limits
 from standfast.agents.postgresql.observation import (
@@ -59,6 +60,7 @@ def promote(instance: Instance, out: TextIO) -> None:
         or not identity
         or identity != order.identity
         or is_worker_running(instance, "rebuild")
+        or has_left_recovery(instance)
     ):
         raise OperationError(Exit.GENERIC, f"{instance.data} is not an intact copy of the cluster's database")
     if was_standby := instance.is_standby():
@@ -99,13 +101,13 @@ def _request_promotion(instance: Instance) -> None:
 def _await_end_of_recovery(instance: Instance, out: TextIO) -> None:
     """Wait until the server is writable or has exited. It removes standby.signal earlier than that."""
 
-    def has_left_recovery() -> bool:
+    def has_ended() -> bool:
         server = instance.find_postmaster()
         return server is None or (server.status == "ready" and instance.read_control_file().is_in_production)
 
     watch = PromotionWatch(instance, out)
     for _ in poll(time_left_s(instance.env), 0):
-        if wait_until(has_left_recovery, WAKE_S, POLL_S):
+        if wait_until(has_ended, WAKE_S, POLL_S):
             return
         watch.check_progress()
         # With an archive, the server waits for the summarizer, which sleeps for up to 30 s.
@@ -137,7 +139,9 @@ def _prepare_timeline(instance: Instance, replayed: StandbyView, out: TextIO) ->
     archive.prepare_promotion(instance, timeline, replayed.replayed, out)
     # The server begins the new history file with a copy of this one, including its comments.
     parent = locate_history_file(instance, timeline)
-    update_file(parent, f"{read_text(parent)}{ORIGIN_COMMENT}{os.urandom(8).hex()}\n")
+    instance.state.promotion_origin = origin = os.urandom(8).hex()
+    instance.save_state()
+    update_file(parent, f"{read_text(parent)}{ORIGIN_COMMENT}{origin}\n")
 
 
 def converge_primary(instance: Instance) -> ReplicaReport:

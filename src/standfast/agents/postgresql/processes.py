@@ -31,6 +31,7 @@ from standfast.agents.postgresql.instance import (
     switch_user,
     update_file,
 )
+from standfast.agents.postgresql.left_recovery import describe_left_recovery, has_left_recovery, record_following
 from standfast.agents.postgresql.progress import Activity, read_activity, read_stall_timeout_s
 from standfast.agents.postgresql.shell_commands import read_server_variables
 from standfast.agents.postgresql.sql import ROLE
@@ -67,6 +68,8 @@ def start_standby(instance: Instance, out: TextIO) -> None:
             Exit.NOT_INSTALLED,
             f'{instance.data} has version "{version}"; replication needs PostgreSQL {VERSION_MIN} or later',
         )
+    if has_left_recovery(instance):  # a start would erase the evidence
+        raise OperationError(Exit.GENERIC, describe_left_recovery(instance))
     (instance.work / DEFERRED_MARK).unlink(missing_ok=True)
     _prepare_wal(instance, out)
     settings.write_guard(instance)
@@ -77,11 +80,12 @@ def _launch_standby(instance: Instance, out: TextIO) -> None:
     state = instance.state
     configured = read_settings(instance, settings.START_SETTINGS)
     state.hba_file = configured["hba_file"]
+    update_file(instance.data / "standby.signal", "")
+    record_following(instance)
     state.source, state.barrier = "", None
     slots.record_primary_slots(instance)
     # If somebody promotes the server manually, its commits block.
     state.standby_names = state.loaded_standby_names = settings.format_standby_names((), 1)
-    update_file(instance.data / "standby.signal", "")
     settings.write_settings(instance)
     kept = settings.list_lowered_capacities(instance, configured)
     for setting in kept:

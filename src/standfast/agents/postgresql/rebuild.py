@@ -26,13 +26,14 @@ from standfast.agents.contract import Exit, OperationError, log_line, parameter,
 from standfast.agents.postgresql import archive, history_files, layout, processes, sql, staging, wal_spool
 from standfast.agents.postgresql.instance import (
     HOLDING,
+    Following,
     Instance,
     LocalState,
     read_text,
     switch_user,
     update_file,
 )
-from standfast.agents.postgresql.observation import BUNDLE, fetch_updates, observe_source
+from standfast.agents.postgresql.observation import BUNDLE, fetch_updates, observe_source, read_newest_history
 from standfast.agents.postgresql.shared_config import install_config, list_local_includes
 from standfast.agents.postgresql.shell_commands import build_command_environment, expand_command
 from standfast.agents.postgresql.standby import describe_unknown_data
@@ -132,7 +133,7 @@ def _rewind(instance: Instance) -> None:
     options = ("--no-ensure-shutdown", f"--target-pgdata={staged.data}", f"--source-server={conninfo}")
     _run_with_progress(instance, ReplicaState.REWINDING, (program, *options, "--progress"))
     configure_stage(staged)
-    staging.activate(instance, "rewind", state=LocalState(is_rewound=True))
+    staging.activate(instance, "rewind", state=LocalState(is_rewound=True, following=_read_following(staged)))
 
 
 def _seed(instance: Instance) -> None:
@@ -168,8 +169,15 @@ def _seed(instance: Instance) -> None:
         if order.discard != instance.state.data_id:
             raise OperationError(Exit.GENERIC, problem)
         previous = f"discarded-{order.discard}"
-    configure_stage(instance.relocate(layout.locate_stage(instance, "seed")))
-    staging.activate(instance, "seed", previous, LocalState(is_rewound=is_restored, is_restored=is_restored))
+    staged = instance.relocate(layout.locate_stage(instance, "seed"))
+    configure_stage(staged)
+    state = LocalState(is_rewound=is_restored, is_restored=is_restored, following=_read_following(staged))
+    staging.activate(instance, "seed", previous, state)
+
+
+def _read_following(staged: Instance) -> Following:
+    """Return the timeline of data that have just come from the primary."""
+    return Following(staged.read_control_file().identity, int(read_newest_history(staged)[-1].name))
 
 
 def _check_space(instance: Instance, tablespaces: list[Tablespace], locations: Mapping[str, Path]) -> None:

@@ -6,6 +6,7 @@ from typing import TextIO
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import processes, replay, restore_filter, settings, slots, sql, stopped_wal
 from standfast.agents.postgresql.instance import Instance, Postmaster, is_recent, read_text, update_file
+from standfast.agents.postgresql.left_recovery import describe_left_recovery, has_left_recovery, record_following
 from standfast.agents.postgresql.locked_standby import inspect_standby
 from standfast.agents.postgresql.observation import (
     StandbyView,
@@ -41,7 +42,7 @@ def describe_unknown_data(instance: Instance) -> str:
         return f"{instance.data} holds another database (system identifier {identity}); {remedy}"
     if not identity and not instance.is_empty():
         return f"{instance.data} is neither empty nor a PostgreSQL data directory; {remedy}"
-    return ""
+    return describe_left_recovery(instance) if has_left_recovery(instance) else ""
 
 
 def report_rebuild(instance: Instance) -> ReplicaReport:
@@ -64,6 +65,9 @@ def converge_standby(instance: Instance, out: TextIO) -> ReplicaReport:
         return ReplicaReport(problem=problem)
     if server is None:
         return _converge_stopped(instance, out)
+    record_following(instance)
+    with suppress(OSError):  # a full disk must not hide the copy's position
+        instance.save_state()
     if server.status == "starting":
         return _converge_starting(instance, server, out)
     return _converge_running(instance, out)
@@ -306,6 +310,7 @@ def _await_free_connection(instance: Instance) -> bool:
 
 def _set_source(instance: Instance, source: str) -> None:
     instance.state.source = source
+    record_following(instance)
     if settings.write_settings(instance):
         settings.reload_settings(instance)
 

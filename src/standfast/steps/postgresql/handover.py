@@ -75,6 +75,8 @@ def release_server(state_dir: Path, server: PostgresqlServer, *, is_primary: boo
         for unit in record.enabled:
             systemd.disable(unit)
         systemd.stop(*record.units)
+    # After an earlier adoption, the agent would remember this copy as a secondary, and reject what it has written since.
+    account.run("rm", "-f", f"{data.resolve()}.standfast/state.json")
     if not (is_primary or server.setup.upstream) and has_entries(data, account):
         _move_unused_database(record, account)
 

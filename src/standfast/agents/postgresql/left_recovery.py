@@ -1,0 +1,92 @@
+"""Recognizes a secondary that has left recovery outside the agent, and has written on its primary's timeline.
+
+The cluster compares copies by timeline and position. That is valid only while each timeline has one writer: the copy
+whose promotion began it. A server that starts without standby.signal is not promoted. It performs a crash recovery,
+and appends its own WAL to the same timeline, so its position says nothing about the primary's writes. Neither the
+server nor pg_rewind can find the point of divergence, so only a seed repairs such a copy.
+
+The agent therefore records which timeline a copy has followed, and looks for two kinds of evidence:
+
+- The control file is no longer that of a standby. This covers a server that runs, has crashed, or was shut down.
+- standby.signal was replaced or moved, and somebody else has started the server since. This covers a copy that was
+  put back into standby mode by hand, which restores the state in the control file.
+
+Neither counts on a timeline that the copy has begun itself, so a former primary and a manual promotion are accepted.
+The evidence lasts until the data are replaced, because the agent does not start such a copy.
+
+Source: the PostgreSQL sources, InitWalRecovery in xlogrecovery.c and StartupXLOG in xlog.c.
+"""
+
+from contextlib import suppress
+
+from standfast.agents.postgresql.instance import Following, Instance
+from standfast.agents.postgresql.observation import read_newest_history
+
+
+def has_left_recovery(instance: Instance) -> bool:
+    """Return whether the data may contain WAL of their own on a timeline that another copy has begun."""
+    following = instance.state.following
+    if following is None and not instance.state.source:  # an earlier release records only the source
+        return False
+    # A backup has its primary's control file until its first start, which updates that before it renames the label.
+    if (instance.data / "backup_label").exists():
+        return False
+    control = instance.read_control_file()
+    if not control.identity or (following and following.identity != control.identity):
+        return False
+    if control.is_in_recovery and not (following and _was_started_with_another_signal(instance, following)):
+        return False
+    return not _has_begun_timeline(instance)
+
+
+def describe_left_recovery(instance: Instance) -> str:
+    """Return the problem of a copy for which `has_left_recovery` is true, with its remedy."""
+    return (
+        f"{instance.data} has diverged, because it was started without standby.signal outside the cluster; "
+        "to move these data aside and copy the primary's, run: standfast replica reseed"
+    )
+
+
+def record_following(instance: Instance) -> None:
+    """Record the timeline and the files of a standby that has not left recovery. The caller saves the state.
+
+    The timeline advances only while the copy has a source. Otherwise the newest one may be that of a manual promotion.
+    """
+    state = instance.state
+    # A promotion removes standby.signal before it writes its history file, so the history must be read first.
+    newest = int(read_newest_history(instance)[-1].name)
+    signal_ns, started_ns = _read_file_times(instance)
+    control = instance.read_control_file()
+    if state.source and signal_ns and control.is_in_recovery:
+        identity, timeline = control.identity, newest
+    elif state.following and signal_ns:
+        identity, timeline = state.following.identity, state.following.timeline
+    else:
+        return
+    state.following = Following(identity, timeline, state.fingerprint, signal_ns, started_ns)
+
+
+def _has_begun_timeline(instance: Instance) -> bool:
+    """Return whether the newest timeline comes from a promotion of this copy. Only the agent's have an origin."""
+    branch, state = read_newest_history(instance)[-1], instance.state
+    if branch.origin:
+        return branch.origin == state.promotion_origin
+    return state.following is None or int(branch.name) > state.following.timeline
+
+
+def _was_started_with_another_signal(instance: Instance, following: Following) -> bool:
+    """Either change alone is harmless, and so are both in files that were copied or restored."""
+    signal_ns, started_ns = _read_file_times(instance)
+    if signal_ns == following.signal_ns or started_ns == following.started_ns or not following.fingerprint:
+        return False
+    return instance.read_fingerprint() == following.fingerprint
+
+
+def _read_file_times(instance: Instance) -> tuple[int, int]:
+    """Return when standby.signal was last created or moved, and when a server last started; 0 for a missing file."""
+    signal_ns = started_ns = 0
+    with suppress(FileNotFoundError):
+        signal_ns = (instance.data / "standby.signal").stat().st_ctime_ns
+    with suppress(FileNotFoundError):
+        started_ns = (instance.data / "postmaster.opts").stat().st_mtime_ns
+    return signal_ns, started_ns
