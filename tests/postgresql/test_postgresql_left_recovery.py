@@ -31,7 +31,9 @@ def _pair(template: Path) -> Iterator[list[Copy]]:
 
 def control_server(copy: Copy, *words: str) -> None:
     """Run pg_ctl as an administrator does, without the agent's settings."""
-    options = f"-o-p15432 -h{copy.node} --config_file={copy.config}/postgresql.conf -csynchronous_commit=local"
+    options = (
+        f"-o-p15432 -h{copy.node} --config_file={copy.config}/postgresql.conf -csynchronous_commit=local"
+    )
     run_as_postgres(f"{copy.bindir}/pg_ctl", f"-D{copy.data}", f"-l{copy.folder}/log", options, *words)
 
 

@@ -58,6 +58,7 @@ from standfast.devtools.simulation.scenario import Scenario, Scheduled
 from standfast.devtools.simulation.world import World
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.operations import Operation
+from standfast.wire.protocol_versions import RENAMED_RECORDS_SINCE
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
 
 FAULT_MS = 20_000
@@ -424,9 +425,9 @@ def remove_node_1(config):
     return replace(config, config_version=config.config_version + 1, nodes=config.nodes[1:])
 
 
-def test_rename_is_refused_although_the_absent_primary_has_been_removed():
+def test_rename_that_loses_the_record_is_refused_although_the_absent_primary_has_been_removed():
     state = run_and_sample(build_world((0, KillDaemon(1, LATE)), nosync=("node2", "node3")))
-    state = replace(state, config=remove_node_1(state.config))
+    state = replace(state, config=remove_node_1(state.config), protocol=RENAMED_RECORDS_SINCE - 1)
     request = ConfigRequest(
         id="rename", asked_by=2, document=state.document, cluster=rename_database(state.config)
     )
@@ -568,9 +569,9 @@ def test_running_primary_is_not_adopted_once_its_record_is_unverified():
     assert may_be_deposed(state, CloneView(state, CLONE))
 
 
-def test_rename_is_refused_while_a_node_without_a_copy_is_offline():
+def test_rename_that_loses_the_record_is_refused_while_a_node_without_a_copy_is_offline():
     state = sample_healthy_pair()
     nodes = (*state.config.nodes, replace(state.config.nodes[0], name="node4", nodeid=4))
-    state = replace(state, config=replace(state.config, nodes=nodes))
+    state = replace(state, config=replace(state.config, nodes=nodes), protocol=RENAMED_RECORDS_SINCE - 1)
     renamed = replace(rename_database(state.config), nodes=nodes[:3])
     assert "node4 is offline" in str(_describe_missing_replicas(state, renamed))

@@ -88,8 +88,10 @@ def test_seed_switchover_reseed_and_forced_promotion() -> None:
         assert not cluster.find_primaries("db")
         store = "/var/lib/standfast/store.json"
         cluster.run("node2", f"rm {store}", f"mkdir {store}")
-        output = cluster.run("node2", "standfast replica promote db node2 --force --yes 2>&1")
-        assert f"may not hold (node2: {store}: Is a directory)" in output
-        assert not cluster.find_primaries("db")
+        force = "replica promote db node2 --force --yes"
+        assert "node2 cannot store" in run_refused(cluster, "node2", force)
         cluster.run("node2", f"rmdir {store}")
+        wait_for_status(cluster, "node2", "No primary: waiting for node1")
+        assert not cluster.find_primaries("db")
+        cluster.run("node2", f"standfast {force}")
         assert cluster.wait_for_primary("db") == "node2"

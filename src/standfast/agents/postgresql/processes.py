@@ -31,7 +31,11 @@ from standfast.agents.postgresql.instance import (
     switch_user,
     update_file,
 )
-from standfast.agents.postgresql.left_recovery import describe_left_recovery, has_left_recovery, record_following
+from standfast.agents.postgresql.left_recovery import (
+    describe_left_recovery,
+    has_left_recovery,
+    record_following,
+)
 from standfast.agents.postgresql.progress import Activity, read_activity, read_stall_timeout_s
 from standfast.agents.postgresql.shell_commands import read_server_variables
 from standfast.agents.postgresql.sql import ROLE

@@ -6,7 +6,11 @@ from typing import TextIO
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import processes, replay, restore_filter, settings, slots, sql, stopped_wal
 from standfast.agents.postgresql.instance import Instance, Postmaster, is_recent, read_text, update_file
-from standfast.agents.postgresql.left_recovery import describe_left_recovery, has_left_recovery, record_following
+from standfast.agents.postgresql.left_recovery import (
+    describe_left_recovery,
+    has_left_recovery,
+    record_following,
+)
 from standfast.agents.postgresql.locked_standby import inspect_standby
 from standfast.agents.postgresql.observation import (
     StandbyView,

@@ -69,7 +69,8 @@ def _show_history(args: Invocation) -> int:
     *_COPY,
     Option("--force", "Accept the loss of acknowledged writes (required)"),
     YES,
-    description="Use this only if the data that the cluster is waiting for will not return. It does not bypass fencing.",
+    description="Use this only if the data that the cluster is waiting for will not return. It does not bypass fencing. "
+    "The command waits until the promotion has begun, and the force ends with it.",
 )
 def _force_promotion(args: Invocation) -> int:
     if not args.force:

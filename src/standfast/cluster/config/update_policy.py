@@ -27,7 +27,7 @@ from standfast.conf.fencing.self_fencing import find_plan
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
 from standfast.membership.quorum import is_durable_majority
-from standfast.wire.protocol_versions import FULL_STOP_SINCE
+from standfast.wire.protocol_versions import FULL_STOP_SINCE, RENAMED_RECORDS_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 NOT_YET = "not-yet"  # the reason for which an offer is rejected, but stays pending
@@ -140,10 +140,11 @@ def _describe_unarmed_victim(state: ClusterState, new: Cluster) -> Reason:
 def _describe_missing_replicas(state: ClusterState, new: Cluster) -> Reason:
     """Object to a rename that would leave a replicated clone without a primary.
 
-    The new name has no replication record, so its first promotion needs a report from every copy.
+    With a member of an earlier release, the new name has no replication record, so its first promotion needs a report
+    from every copy.
     """
     before, after = index_replicated_clones(state.config), index_replicated_clones(new)
-    if before.keys() <= after.keys():
+    if state.protocol >= RENAMED_RECORDS_SINCE or before.keys() <= after.keys():
         return NO_REASON
     for name, target in sorted(find_renames(state.config, new).items()):
         if name in before and target in after:
@@ -202,6 +203,8 @@ def _decide_full_cluster_stop(state: ClusterState, request: HaltRequest) -> Begi
         why = ReasonCode.FENCING_PENDING(node=state.name_of(victims[0].nodeid))
     elif moved := explain_changed_keys(state.config, request.cluster):
         why = ReasonCode.TEXT(text=moved)  # the machines stay up and keep their current keys
+    elif dropped := _describe_dropped_replica(state, request.cluster):
+        why = dropped
     elif state.maintenance is not None or request.keeps_services:
         why = ReasonCode.TEXT(text=describe_halt_obstacle(state, request))
     elif frozen := [r.name for r in state.services if r.frozen]:

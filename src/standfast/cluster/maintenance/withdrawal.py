@@ -1,4 +1,4 @@
-"""Ends a removal, or a request to suspend or resume management, when no command waits for its answer any more."""
+"""Ends a removal, a force, or a request to suspend or resume management, when no command waits for its answer any more."""
 
 from collections.abc import Collection, Iterator
 
@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from standfast.cluster.maintenance.freeze_requests import FREEZE_OPERATIONS
 from standfast.cluster.maintenance.manual_starts import list_unsearched_nodes
+from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.state import (
     ClusterState,
     LeaveRequest,
@@ -18,8 +19,9 @@ from standfast.cluster.state import (
 )
 from standfast.ids import NodeId
 from standfast.services.state.proposal import ServiceRequest
+from standfast.wire.control.replicas import ReplicaAction
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import MANUAL_STARTS_SINCE, SUSPENSION_SINCE
+from standfast.wire.protocol_versions import MANUAL_STARTS_SINCE, PROVISIONAL_FORCE_SINCE, SUSPENSION_SINCE
 from standfast.wire.reasons import ReasonCode
 
 # These begin the IDs of requests that the cluster makes itself, and that therefore have no command.
@@ -34,11 +36,13 @@ class RequestWithdrawn(Struct, frozen=True, tag=True, kw_only=True):
 
 
 def ends_with_command(request: OperatorRequest) -> bool:
-    """Return True for an operator's removal, suspension or resumption that has changed no service yet."""
+    """Return True for an operator's removal, force, suspension or resumption that has changed no service yet."""
     if request.id.startswith((RESTORE_REQUEST_PREFIX, RENAME_REQUEST_PREFIX)):
         return False
     if isinstance(request, ServiceRequest):
         return request.operation in FREEZE_OPERATIONS and not request.parent and not request.results
+    if isinstance(request, ReplicaRequest):
+        return request.change.action is ReplicaAction.FORCE
     return isinstance(request, MaintenanceRequest | NodeMaintenanceRequest | RemovalRequest)
 
 
@@ -62,8 +66,8 @@ def find_orphaned_request(state: ClusterState) -> OperatorRequest | None:
         if r.asked_by not in present
         and (ends_with_command(r) or (isinstance(r, LeaveRequest) and list_unsearched_nodes(state, r)))
     )
-    ends_removals = state.protocol >= MANUAL_STARTS_SINCE
-    return next((r for r in orphans if ends_removals or not isinstance(r, RemovalRequest)), None)
+    since: dict[type, int] = {RemovalRequest: MANUAL_STARTS_SINCE, ReplicaRequest: PROVISIONAL_FORCE_SINCE}
+    return next((r for r in orphans if state.protocol >= since.get(type(r), SUSPENSION_SINCE)), None)
 
 
 def withdraw_request(state: ClusterState, request_id: str) -> ClusterState:

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterator
 
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
+from standfast.cluster.replicas.forced_promotion import has_force_lapsed
 from standfast.cluster.replicas.promotion_rule import has_enough_standbys, has_final_position, join_nodes
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaSet
 from standfast.cluster.services.stop_obstacles import iter_record_obstacles
@@ -12,7 +13,7 @@ from standfast.conf.policy_model import ReplicationPolicy
 from standfast.ids import NodeId, ServiceName
 from standfast.services.clones.standby_condition import StandbyCondition
 from standfast.wire.control.objections import Objection
-from standfast.wire.protocol_versions import REPLICA_CONDITIONS_SINCE
+from standfast.wire.protocol_versions import RENAMED_RECORDS_SINCE, REPLICA_CONDITIONS_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 from standfast.wire.replica_agent import ConditionKind, ReplicaState
 from standfast.wire.replica_stalls import describe_stall
@@ -85,22 +86,20 @@ def list_irreplaceable_nodes(
 ) -> list[str]:
     """Return the nodes outside `kept` without which a comparison of the copies could miss acknowledged writes.
 
-    Copies are compared after a rename, which discards the record, and if it is or later becomes unverified.
+    Copies are compared if the record is, or later becomes, unverified or lost. With a member of an earlier release,
+    a rename discards it. A forced promotion is the way to give up such a node's copy.
     """
     view, replicas = CloneView(state, name), state.replicas[name]
     record, reports = replicas.record, {node: fact.report for node, fact in replicas.reports.items()}
+    loses_record = is_renamed and state.protocol < RENAMED_RECORDS_SINCE
+    is_synchronous = view.settings.policy is not ReplicationPolicy.ASYNC
+    empty = {node for node, report in reports.items() if report.state is ReplicaState.EMPTY}
     needed: list[str] = []
-    if view.requires_quorum and not replicas.is_verified:
-        needed += (
-            node
-            for node in view.nodes
-            if node not in reports or reports[node].state is not ReplicaState.EMPTY
-        )
-    if (
-        (is_renamed or view.requires_quorum)
-        and record
-        and view.settings.policy is not ReplicationPolicy.ASYNC
-    ):
+    is_record_doubtful = not replicas.is_verified or has_force_lapsed(state, name)
+    # With fencing, a clone that has never had a record can still be edited freely.
+    if is_record_doubtful and (view.requires_quorum or (record and is_synchronous)):
+        needed += (node for node in view.nodes if node not in empty)
+    if record and is_synchronous:
         recorded = (record.primary, *record.standbys)
         intact = [
             copy
@@ -113,7 +112,10 @@ def list_irreplaceable_nodes(
             )
         ]
         if record.primary not in intact and not has_enough_standbys(record, intact):
-            needed += (copy.node for copy in recorded if is_renamed or copy.node in view.nodes)
+            needed += (copy.node for copy in recorded if loses_record or copy.node in view.nodes)
+    if state.ballot.table.arbiter and not loses_record and empty.issuperset(set(kept) & set(view.nodes)):
+        # No copy is left to force, and a restore is refused until the absent nodes have been removed.
+        needed = [node for node in needed if node in view.copies]
     return [node for node in needed if node not in kept]
 
 

@@ -7,6 +7,7 @@ from standfast.cluster.impairment import list_bypassed_nodes
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.deposed_primaries import is_deposed
 from standfast.cluster.replicas.electorates import find_majority_obstacle
+from standfast.cluster.replicas.forced_promotion import find_forced_copy
 from standfast.cluster.replicas.promotion_rule import contains_log, has_enough_standbys, has_final_position
 from standfast.cluster.replicas.replica_set import ReplicaSet, ReplicationRecord
 from standfast.cluster.replicas.requests import find_discarded_data
@@ -62,7 +63,8 @@ def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrde
         order = replace(order, is_dropped=all(one.node != node for one in (record.primary, *record.attached)))
         order = replace(order, is_replaceable=_is_replaceable(state, record, view, node))
     if replicas.is_electing:
-        force = record.primary.data_id if record and record.is_forced and record.primary.node == node else ""
+        forced = find_forced_copy(state, view.name) if record else None
+        force = forced.data_id if forced and forced.node == node else ""
         source = _find_catch_up_source(replicas, node)
         return replace(order, source=source, force=force, must_detach=view.requires_quorum)
     if record is None or record.primary.node != view.owner:

@@ -92,6 +92,42 @@ def elect_by_comparison(
     )
 
 
+def exclude_unproven_logs(election: Election, record: ReplicationRecord, reports: Reports) -> Election:
+    """Remove the candidates outside the record that are ahead of all recorded ones on the same branch.
+
+    The recorded candidates have every acknowledged write, so the excess holds none. It may not even be the primary's
+    log: a copy that was writable without a promotion has a larger position on the same branch, but lacks writes.
+    """
+    named = {record.primary, *record.standbys, *record.attached}
+    recorded = [
+        reports[node] for node in election.candidates if DataCopy(node, reports[node].data_id) in named
+    ]
+
+    def is_unproven(report: ReplicaReport) -> bool:
+        is_same_branch = any(other.history[-1] == report.history[-1] for other in recorded)
+        return is_same_branch and not any(contains_log(other, report) for other in recorded)
+
+    candidates = tuple(node for node in election.candidates if not is_unproven(reports[node]))
+    return Election(candidates, election.obstacle)
+
+
+def require_recorded_data(election: Election, record: ReplicationRecord, reports: Reports) -> Election:
+    """Reject the result of a comparison that lacked the only copies to which the record attributes every write.
+
+    The recorded primary was erased, or dropped from the configuration while no daemon could refuse that. The record
+    may be outdated, but only a later branch or another database shows that it is.
+    """
+    answers = _index_answers(record, reports)
+    if any(copy.node == record.primary.node for copy in answers) or has_enough_standbys(record, answers):
+        return election
+    winners = [reports[node] for node in election.candidates]
+    if not winners or any(
+        report.identity != record.identity or record.branch in report.history[:-1] for report in winners
+    ):
+        return election
+    return elect_by_record(record, reports, accepts_loss=False)
+
+
 def respect_manual_promotions(election: Election, record: ReplicationRecord, reports: Reports) -> Election:
     """Keep only the candidates that contain the logs of the copies that have left the recorded branch.
 

@@ -46,6 +46,8 @@ class ReplicationRecord(Struct, frozen=True, kw_only=True):
     branch: Branch | None = None  # the one that `primary` writes to, once it has passed a barrier
     # With requires="quorum": the votes in cluster.conf, and after a change the earlier ones until this is durable.
     electorates: tuple[Electorate, ...] = ()
+    # A force has chosen `primary`, which has not been seen promoted yet. See forced_promotion.py.
+    is_provisional: bool = False
 
     @property
     def attached(self) -> tuple[DataCopy, ...]:

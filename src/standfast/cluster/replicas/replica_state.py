@@ -21,13 +21,26 @@ from standfast.cluster.replicas.electorates import (
     is_record_durable,
     update_electorates,
 )
+from standfast.cluster.replicas.forced_promotion import (
+    find_forced_copy,
+    finish_forces,
+    has_force_lapsed,
+    is_promotion_abandoned,
+)
 from standfast.cluster.replicas.promotion_rule import (
     Election,
     elect_by_comparison,
     elect_by_record,
     elect_without_fencing,
+    exclude_unproven_logs,
     join_nodes,
+    require_recorded_data,
     respect_manual_promotions,
+)
+from standfast.cluster.replicas.renamed_records import (
+    copy_record,
+    find_record_heir,
+    may_have_primary_under_other_name,
 )
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported, ReplicaSet
 from standfast.cluster.replicas.stored_record import (
@@ -52,6 +65,8 @@ from standfast.services.state.record import Goal
 from standfast.wire.protocol_versions import (
     MANUAL_PROMOTIONS_SINCE,
     ORPHANED_RECORDS_SINCE,
+    PROVEN_COPIES_SINCE,
+    PROVISIONAL_FORCE_SINCE,
     REPLICA_CONDITIONS_SINCE,
 )
 from standfast.wire.reasons import NO_REASON, ReasonCode
@@ -66,11 +81,15 @@ def update_replica_sets(state: ClusterState, joiners: Collection[Joiner] = ()) -
         joiners and state.protocol >= ORPHANED_RECORDS_SINCE
     ):  # cluster.conf may have changed while they were off
         known.update(ServiceName(one.name) for one in select_kind(state.store, REPLICATION) if one.value)
+    heirs = set[ServiceName]()
     for name in sorted(known - clones.keys()):  # its record would become outdated
+        if heir := find_record_heir(state, name):
+            state = copy_record(state, name, heir, joiners)
+            heirs.add(heir)
         kept = {other: replicas for other, replicas in state.replicas.items() if other != name}
         state = write_record(replace(state, replicas=kept), StoredRecord(REPLICATION, name))
     for name in clones:
-        if joiners or name not in state.replicas:
+        if name not in state.replicas or (joiners and name not in heirs):
             state = load_record(state, name, joiners)
         state = reserve_offset(state, name)
         view = CloneView(state, name)
@@ -81,6 +100,8 @@ def update_replica_sets(state: ClusterState, joiners: Collection[Joiner] = ()) -
         if may_write_record(state, view) and state.maintenance is None and not is_minority:
             state = _advance_record(state, view)
         state = put_replica_set(state, name, _update_scores(state, view))
+        if (finished := finish_forces(state, view)) is not state:  # a force that has failed gives no score
+            state = put_replica_set(finished, name, _update_scores(finished, view))
         state = _cancel_unrecorded_promotion(state, view)
     return state
 
@@ -103,11 +124,16 @@ def is_report_needed(state: ClusterState, fact: ReplicaReported, sender: NodeId)
 
 
 def _cancel_unrecorded_promotion(state: ClusterState, view: CloneView) -> ClusterState:
-    """End a promotion or a primary's role, because another record has arrived or absent nodes could act on one."""
+    """End a promotion or a primary's role, because another record has arrived or absent nodes could act on one.
+
+    A promotion also ends with the force that has caused it, unless the agent may have been called.
+    """
     replicas = state.replicas[view.name]
     is_active = view.is_promoting or (view.is_promoted and state.maintenance is None)
     if view.role and is_active and (obstacle := find_majority_obstacle(state, replicas)):
         return begin_demotion(state, view.role, Goal.RELOCATE, obstacle)
+    if view.role and is_promotion_abandoned(state, view):
+        return begin_demotion(state, view.role, Goal.RELOCATE, ReasonCode.REPLICA_NOT_IN_SYNC())
     is_recorded = replicas.is_verified and replicas.record and replicas.record.primary.node == view.owner
     is_outdated = view.is_promoted and state.maintenance is None and may_be_deposed(state, view)
     if view.role is None or not (view.is_promoting or is_outdated) or is_recorded:
@@ -142,7 +168,10 @@ def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
         # Without fencing, a primary is replaceable only after a barrier on its new timeline.
         if record is not None and (not replicas.is_verified or view.requires_quorum):
             record = replace(record, standbys=(), guaranteed=0, is_sole=False)
-        is_forced = record is not None and record.is_forced and record.primary.node == owner
+        forced = find_forced_copy(state, view.name)
+        is_forced = forced is not None and forced.node == owner
+        if record is not None and has_force_lapsed(state, view.name):  # the copy has won a comparison
+            record = replace(record, is_provisional=False)
         record = record_changes.record_promotion(record, owner, reports, view.settings)
         record = record_changes.add_to_history(record, reports[owner], state.wall_s, is_forced=is_forced)
         return store_record(state, view.name, record, overrides=not replicas.is_verified)
@@ -160,6 +189,8 @@ def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
     if record is None or not replicas.is_verified:
         return state
     if is_serving:
+        if state.protocol >= PROVISIONAL_FORCE_SINCE:
+            record = replace(record, is_provisional=False)
         if record.primary.node in reports:
             record = record_changes.apply_primary_report(record, replicas.reports[record.primary.node])
             if state.protocol >= MANUAL_PROMOTIONS_SINCE:
@@ -189,6 +220,7 @@ def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
     if not replicas.is_durable and replicas.version and is_record_durable(state, replicas):
         replicas = replace(replicas, is_durable=True)
     is_vacant = view.role is not None and view.owner is None and not view.role.may_run_on
+    is_vacant = is_vacant and not may_have_primary_under_other_name(state, view.name)
     is_electing = is_vacant and state.maintenance is None
     if is_electing != replicas.is_electing:
         replicas = replace(replicas, is_electing=is_electing, key=make_report_key(state))
@@ -198,14 +230,16 @@ def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
     if not is_electing:
         return replace(replicas, scores=_score_for_switchover(replicas, view), obstacle=NO_REASON)
     election, record = _hold_election(state, replicas, view), replicas.record
-    forced = record.primary.node if record and record.is_forced else None
+    forced = find_forced_copy(state, view.name)
     fastest: Collection[str] = election.candidates
     if state.protocol >= REPLICA_CONDITIONS_SINCE:
         reports = view.select_current_reports(replicas)
         fastest = select_fastest_candidates(fastest, reports, view.settings.max_lag)
         fastest = [node for node in fastest if node not in view.settings.nosync] or fastest
         fastest = select_slot_holders(fastest, reports, record.primary.node if record else "")
-    scores = {node: 2 if node == forced else int(node in fastest) for node in election.candidates}
+    scores = {node: int(node in fastest) for node in election.candidates}
+    if forced and forced.node in scores:
+        scores[forced.node] = 2
     return replace(replicas, scores=scores, obstacle=election.obstacle)
 
 
@@ -213,9 +247,9 @@ def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
     """Return the copies that may be promoted, or the reason to wait.
 
     No other partition may be able to write a record, and every running copy that is not frozen must have reported
-    in this election. Without a verified record that identifies the database, all copies are compared. Only the
-    asynchronous policy accepts a loss, and not while the former primary is expected to report. A wrong candidate
-    loses acknowledged writes; a wrong obstacle prolongs the outage.
+    in this election. Without a verified record that identifies the database, and after a lapsed force, all copies
+    are compared. Only the asynchronous policy accepts a loss, and not while the former primary is expected to
+    report. A wrong candidate loses acknowledged writes; a wrong obstacle prolongs the outage.
 
     A copy whose node cannot run agents is not awaited if the others prove that they have every acknowledged write.
     """
@@ -231,7 +265,10 @@ def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
         return Election((), ReasonCode.REPLICA_AWAITS_POSITIONS(nodes=join_nodes(silent)))
     expected = silent + [node for node, report in reports.items() if report.state is ReplicaState.RECOVERING]
     expected += [node for node, copy in view.copies.items() if copy.intent and node not in reports]
-    if record is None or not replicas.is_verified or not record.identity:
+    is_compared = not (replicas.is_verified and record and record.identity) or has_force_lapsed(
+        state, view.name
+    )
+    if record is None or is_compared:
         election = elect_by_comparison(_list_compared_nodes(state, replicas, view), reports, state.protocol)
     elif replicas.is_cut_off:
         election = elect_after_cut_off(record, reports, requires_quorum=view.requires_quorum)
@@ -240,6 +277,13 @@ def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
     else:
         accepts_loss = view.settings.policy is ReplicationPolicy.ASYNC and record.primary.node not in expected
         election = elect_by_record(record, reports, accepts_loss=accepts_loss and not silent)
+    if (
+        record
+        and state.protocol >= PROVEN_COPIES_SINCE
+        and view.settings.policy is not ReplicationPolicy.ASYNC
+    ):
+        narrow = require_recorded_data if is_compared else exclude_unproven_logs
+        election = narrow(election, record, reports)
     if election.obstacle and expected:
         return Election((), ReasonCode.REPLICA_AWAITS_POSITIONS(nodes=join_nodes(expected)))
     if election.candidates and is_reservation_pending(state, view.name):

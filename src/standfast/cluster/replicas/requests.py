@@ -18,12 +18,13 @@ from standfast.cluster.state import ClusterState, finish_request
 from standfast.ids import ServiceName
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction, get_base_identity
 from standfast.wire.operations import Code
+from standfast.wire.protocol_versions import PROVISIONAL_FORCE_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 from standfast.wire.replica_agent import ReplicaState
 
 
 def apply_replica_request(state: ClusterState, request: ReplicaRequest) -> ClusterState:
-    """Carry out or refuse a request that has just been queued."""
+    """Carry out or refuse a request that has just been queued. A force stays pending until its promotion begins."""
     change, name = request.change, ServiceName(request.change.service)
     if refusal := _find_refusal(state, change):
         return finish_request(state, request.id, Code.FAIL, text=refusal)
@@ -37,7 +38,11 @@ def apply_replica_request(state: ClusterState, request: ReplicaRequest) -> Clust
         state = store_record(state, name, record, overrides=True)
     else:
         record = begin_term(replicas.record, copy, replicas.reports[copy.node].report.identity)
-        state = store_record(state, name, replace(record, is_forced=True), overrides=True)
+        state = store_record(
+            state, name, replace(record, is_forced=True, is_provisional=True), overrides=True
+        )
+        if state.protocol >= PROVISIONAL_FORCE_SINCE:
+            return state  # `finish_forces` ends the request
     return finish_request(state, request.id, Code.SUCCESS)
 
 

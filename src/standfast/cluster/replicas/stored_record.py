@@ -35,7 +35,7 @@ from standfast.cluster.store.durable_store import (
 )
 from standfast.cluster.store.store_replication import write_record_if_changed
 from standfast.ids import NodeId, ServiceName
-from standfast.wire.protocol_versions import CLONES_SINCE, MAJORITY_VERSIONS_SINCE
+from standfast.wire.protocol_versions import CLONES_SINCE, MAJORITY_VERSIONS_SINCE, PROVISIONAL_FORCE_SINCE
 from standfast.wire.reasons import ReasonCode
 
 RESERVATION_PENDING = ReasonCode.TEXT(
@@ -76,6 +76,8 @@ def store_record(
     offset = max(record.epoch_offset, last.epoch - state.epoch, _get_reserved_offset(state, name), clock)
     record = update_electorates(state, name, update_deposed_nodes(state, name, record))
     record = replace(record, revision=record.revision + 1, epoch_offset=offset)
+    if state.protocol < PROVISIONAL_FORCE_SINCE:  # a member that lacks the field must store the same text
+        record = replace(record, is_provisional=False)
     text = encode_for_protocol(record, CLONES_SINCE, lossless=True).decode()  # the same in every release
     stored = StoredRecord(REPLICATION, name, permanent=text)
     store = put_record(state.store, stored, RecordVersion(state.epoch + offset))
@@ -89,7 +91,7 @@ def store_record(
         key=make_report_key(state),
     )
     state = put_replica_set(replace(state, store=store, store_index=state.index), name, replicas)
-    return _mark_unverified_disks(state, name)
+    return mark_unverified_disks(state, name)
 
 
 def load_record(state: ClusterState, name: ServiceName, joiners: Collection[Joiner]) -> ClusterState:
@@ -114,7 +116,7 @@ def load_record(state: ClusterState, name: ServiceName, joiners: Collection[Join
     state = put_replica_set(state, name, replicas)
     if _needs_reservation(state, name):  # again, because the joiners may have brought a higher offset
         state = put_replica_set(state, name, replace(replicas, store_index=0))
-    return _mark_unverified_disks(state, name)
+    return mark_unverified_disks(state, name)
 
 
 def list_absent_nodes(state: ClusterState) -> list[str]:
@@ -183,7 +185,7 @@ def _is_newest_record(state: ClusterState, replicas: ReplicaSet, witnesses: Coll
     return replicas.is_verified or all(node.nodeid in witnesses for node in state.config.nodes)
 
 
-def _mark_unverified_disks(state: ClusterState, name: ServiceName) -> ClusterState:
+def mark_unverified_disks(state: ClusterState, name: ServiceName) -> ClusterState:
     """Keep a node that has lost its record from vouching, after its next boot, for the one that it receives now."""
     replicas = state.replicas[name]
     for member in state.members:

@@ -207,6 +207,7 @@ FIELDS_SINCE: dict[str, int] = {
     "ClusterState.rollback_point": 6,
     "ConfigRequest.restores": 6,
     "Hello.serves_alone": 6,
+    "ReplicationRecord.is_provisional": 7,
 }
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 

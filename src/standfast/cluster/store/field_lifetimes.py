@@ -258,7 +258,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "ReplicationRecord": {
         **_declare(STORED, "identity term revision primary standbys guaranteed wait_for wait_count"),
         **_declare(STORED, "is_sole is_forced epoch_offset promotions superseded followers"),
-        **_declare(STORED, "deposed branch electorates"),
+        **_declare(STORED, "deposed branch electorates is_provisional"),
     },
     "DataCopy": _declare(STORED, "node data_id"),
     "Promotion": _declare(STORED, "term node time_s timeline position is_forced"),

@@ -19,7 +19,7 @@ from standfast.services.scheduler.targets import has_failed_in_place
 from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import ServiceState
 from standfast.wire.operations import Operation
-from standfast.wire.protocol_versions import NODE_REMOVAL_SINCE
+from standfast.wire.protocol_versions import NODE_REMOVAL_SINCE, RENAMED_RECORDS_SINCE
 from standfast.wire.reasons import ReasonCode
 
 
@@ -38,6 +38,8 @@ def carry_over_decisions(state: ClusterState, renames: Renames) -> ClusterState:
                 state = record_request(state, replace(request, service=name))
                 names.append(name)
     decided = set(map(get_configured_name, names))
+    if state.protocol >= RENAMED_RECORDS_SINCE:  # replicas/renamed_records.py follows the link
+        decided.update(new for old, new in renames.items() if old in state.replicas)
     for old, new in sorted(renames.items()):
         if new in decided:
             state = write_record(state, StoredRecord(RENAME, old, permanent=new))
@@ -45,7 +47,7 @@ def carry_over_decisions(state: ClusterState, renames: Renames) -> ClusterState:
 
 
 def list_unfinished_renames(state: ClusterState) -> Renames:
-    """Return the renames with decisions whose old name is still in use."""
+    """Return the renames with decisions or a replication record, whose old name is still in use."""
     if state.protocol < NODE_REMOVAL_SINCE:
         return {}
     return {ServiceName(r.name): ServiceName(r.value) for r in select_kind(state.store, RENAME) if r.value}

@@ -11,6 +11,8 @@ from standfast.cluster.replicas.promotion_rule import (
     elect_by_comparison,
     elect_by_record,
     elect_without_fencing,
+    exclude_unproven_logs,
+    require_recorded_data,
     respect_manual_promotions,
 )
 from standfast.cluster.replicas.record_changes import apply_primary_report, change_setting, select_standbys
@@ -167,3 +169,36 @@ def test_asynchronous_standby_beyond_the_lag_limit_cannot_take_over():
 def test_comparison_names_only_the_absent_copies(protocol, nodes):
     election = elect_by_comparison("ab", {"b": ReplicaReport()}, protocol)
     assert election.obstacle == ReasonCode.REPLICA_AWAITS_ALL(nodes=nodes)
+
+
+@pytest.mark.parametrize(
+    ("outsider", "candidates"),
+    [
+        (make_report(7), ("b", "d")),
+        (make_report(9), ("b",)),
+        (make_report(9, history=(Branch("1", 0), Branch("2", 8))), ("b", "d")),
+    ],
+    ids=["caught up", "ahead on the same branch", "promoted by hand"],
+)
+def test_copy_outside_the_record_is_no_candidate_with_log_that_nobody_else_has(outsider, candidates):
+    reports = {"b": make_report(7), "c": make_report(6), "d": outsider}
+    election = elect_by_record(RECORD, reports, accepts_loss=False)
+    assert exclude_unproven_logs(election, RECORD, reports).candidates == candidates
+
+
+@pytest.mark.parametrize(
+    ("reports", "candidates"),
+    [
+        ({"b": make_report(7)}, ()),
+        ({"a": ReplicaReport(state=ReplicaState.EMPTY), "b": make_report(7)}, ()),
+        ({"a": make_report(8, data_id="moved"), "b": make_report(7)}, ("a",)),
+        ({"b": make_report(7), "c": make_report(6)}, ("b",)),
+        ({"b": make_report(7, history=FORKED)}, ("b",)),
+        ({"b": make_report(7, identity="another")}, ("b",)),
+    ],
+    ids=["removed", "erased", "present", "enough standbys", "later promotion", "another database"],
+)
+def test_comparison_without_the_recorded_data_promotes_nothing(reports, candidates):
+    record = replace(RECORD, branch=FORKED[0])
+    election = elect_by_comparison(list(reports), reports)
+    assert require_recorded_data(election, record, reports).candidates == candidates

@@ -3,7 +3,7 @@
 from msgspec import Struct
 
 from standfast.conf.instances import get_configured_name
-from standfast.errors import StandfastError
+from standfast.errors import StandfastError, UnreachableError
 from standfast.ids import ServiceName
 from standfast.linux.waiting import poll
 from standfast.operations.daemon_client import (
@@ -61,8 +61,20 @@ class ChangeCopy(Struct, frozen=True, kw_only=True):
         )
 
     def execute(self, context: Context, plan: CopyPlan) -> bool:
-        """Send the request. Return False if the agent has yet to begin a reseed. Raises StandfastError."""
-        answer = context.ask(plan.call, timeout_s=ANSWER_S_MAX)
+        """Send the request. Return False if the agent has yet to begin a reseed. Raises StandfastError.
+
+        The cluster answers a force once the promotion has begun, and withdraws it if this call ends earlier.
+        """
+        try:
+            answer = context.ask(plan.call, timeout_s=ANSWER_S_MAX)
+        except UnreachableError as error:
+            if self.action is not ReplicaAction.FORCE or error.code != "daemon-timeout":
+                raise
+            raise StandfastError(
+                f"no promotion of {plan.call.node} was confirmed within {ANSWER_S_MAX:.0f} s, so the force has ended; "
+                f"find the cause with: standfast why {plan.clone.service.removeprefix('service:')}",
+                code="request-failed",
+            ) from error
         if not isinstance(answer, Acknowledged):
             raise StandfastError(describe_unexpected_response(answer), code="request-failed")
         if answer.text:
