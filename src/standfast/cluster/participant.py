@@ -17,6 +17,7 @@ from standfast.cluster.config import startup_offer
 from standfast.cluster.config.startup_offer import OFFER_RETRY_MS
 from standfast.cluster.entry import Barrier, Entry, Observation, encode_entry_key
 from standfast.cluster.explanation import state_change_text
+from standfast.cluster.leave_delay import update_leave_deadline
 from standfast.cluster.maintenance.local_mode import (
     list_unstopped_frozen,
     may_keep_services,
@@ -129,6 +130,7 @@ class Participant(Struct, frozen=True, kw_only=True):
     transition_times: Mapping[str, int] = field(default={}, name="turns")
     inherited: frozenset[NodeId] | None = None
     stop_deadlines: Mapping[ServiceName, int] = {}  # when each unplanned stop ceases to wait for dependents
+    leave_by_ms: int | None = None  # when a leave ceases to wait for starts; see `leave_delay`
     held: int = 0
     barriers: int = 0
     reported: tuple[bytes, ...] = ()  # keys of the reports in flight in this view
@@ -195,6 +197,7 @@ def next_wake_ms(node: Participant, local_ms: int) -> int | None:
     session = node.session
     times = [
         node.gap_until_ms,
+        node.leave_by_ms,
         *node.stop_deadlines.values(),
         *node.own_work.stop_again_ms.values(),
         node.store_work.retry_at_ms,
@@ -515,6 +518,10 @@ def _reconcile_local_work(node: Participant, local_ms: int, effects: list[Effect
         node.store_work.answers or (node.store_work.keep_temporary and node.store_work.pending)
     ):
         wanted = replace(wanted, leave=False)
+    if wanted.leave or node.leave_by_ms is not None:
+        node = replace(node, leave_by_ms=update_leave_deadline(session, node.leave_by_ms, local_ms))
+        if node.leave_by_ms is not None and local_ms < node.leave_by_ms:
+            wanted = replace(wanted, leave=False)
     if wanted.restart:
         effects += (*pending_requests.fail_all_requests(own_work), Restart(because=session.evicted))
     elif wanted.leave:

@@ -7,6 +7,7 @@ from standfast.cluster.config.staging import describe_config_wait
 from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.impairment import find_impairment_cause
+from standfast.cluster.leave_delay import LEAVE_DELAY_MS_MAX
 from standfast.cluster.participant_events import HealthChecked
 from standfast.cluster.replicas.replica_set import ReplicaSet
 from standfast.cluster.services.blocked_services import find_blocked_service
@@ -489,3 +490,57 @@ def test_vacant_role_names_the_impaired_node_that_its_election_needs(awaited, ex
     state = replace(db.state, replicas={"service:db": replicas})
     cause = find_impairment_cause(state.service("primary:db"), state)
     assert (cause and cause.node) == expected
+
+
+def fail_disk(cluster, node):
+    warn(cluster, node)
+    cluster.tell(f"disk {node} by hand")
+
+
+def list_members(cluster):
+    return [member.nodeid for member in cluster.state.members]
+
+
+def test_leaving_node_stays_until_its_service_has_started_if_nothing_could_start_without_it():
+    cluster = ConstrainedCluster(WEB)
+    fail_disk(cluster, 1)
+    cluster.tell("agents by hand", "leave 3", "ended 3 service:web ok")
+    assert list_members(cluster) == [1, 2, 3]
+    cluster.tell("ended 2 service:web ok")
+    assert (cluster.placed, list_members(cluster)) == ({"web": 2}, [1, 2])
+
+
+def test_leaving_node_also_stays_for_followers_and_dependents():
+    cluster = ConstrainedCluster(WEB, FOLLOWER, define("report", '<after service="web"/>'))
+    cluster.tell("ask -r service:report by=1 on=2")
+    services = cluster.placed.keys()
+    fail_disk(cluster, 1)
+    cluster.tell("leave 3")
+    assert (cluster.placed.keys(), list_members(cluster)) == (services, [1, 2])
+
+
+def test_leaving_node_stays_until_a_secondary_is_promoted():
+    db = Database(1, 5, 10)
+    db.run("ask -r service:db by=1 on=3")
+    assert db.locate("service:vip") == [3]
+    warn(db, 1)
+    db.run("disk 1 by hand", "leave 3")
+    assert (db.locate("service:vip"), list_members(db)) == ([2], [1, 2])
+
+
+def test_leaving_node_does_not_wait_indefinitely_for_a_start():
+    cluster = ConstrainedCluster(WEB)
+    fail_disk(cluster, 1)
+    cluster.tell("agents by hand", "leave 3", "ended 3 service:web ok", f"time {LEAVE_DELAY_MS_MAX - 1}")
+    assert list_members(cluster) == [1, 2, 3]
+    cluster.tell("time 1")
+    assert list_members(cluster) == [1, 2]
+
+
+@pytest.mark.parametrize("failed", [(), (3,)])
+def test_leaving_node_does_not_wait_if_the_others_can_store_the_membership(failed):
+    cluster = ConstrainedCluster(WEB)
+    for node in failed:
+        warn(cluster, node)
+    cluster.tell("agents by hand", "leave 3", "ended 3 service:web ok")
+    assert list_members(cluster) == [1, 2]

@@ -1,0 +1,47 @@
+"""Keeps a leaving node in the cluster until its services have started elsewhere, if none could start without it.
+
+Every membership change begins an epoch, and nothing starts until a majority has stored that. A node normally leaves as
+soon as it has stopped its services, and they start in the next epoch. If failed disks leave the others without such a
+majority, only the present epoch can start them. Each resource needs that permission, so the starts must have finished.
+"""
+
+from msgspec.structs import replace
+
+from standfast.cluster.impairment import has_failed_disk
+from standfast.cluster.replication.replica import Session
+from standfast.cluster.services.scheduler_input import build_scheduler_context
+from standfast.cluster.state import ClusterState, is_epoch_durable
+from standfast.services.defects import SCHEDULING, DefectBoundary
+from standfast.services.scheduler.coordinator_decisions import decide_services
+from standfast.services.state.proposal import Start
+from standfast.services.state.record import ServiceState
+
+LEAVE_DELAY_MS_MAX = 120_000  # a start that hangs or waits must not block a shutdown
+
+
+def update_leave_deadline(session: Session, deadline_ms: int | None, local_ms: int) -> int | None:
+    """Return the local time until which this node, which is ready to leave, stays; None if it need not."""
+    state = session.state
+    member = None if state is None else state.member(session.me.nodeid)
+    if state is None or member is None or not member.leaving or session.quorate is False or session.evicted:
+        return None
+    if not _has_starts_at_stake(state):
+        return None
+    return local_ms + LEAVE_DELAY_MS_MAX if deadline_ms is None else deadline_ms
+
+
+def _has_starts_at_stake(state: ClusterState) -> bool:
+    """Return True if a service is about to start, and could not once the leaving members have gone."""
+    if state.halt is not None or state.maintenance is not None or not is_epoch_durable(state):
+        return False
+    staying = [member for member in state.members if not member.leaving]
+    able = tuple(member.nodeid for member in staying if not (member.store_error or has_failed_disk(member)))
+    if len(able) == len(staying) or is_epoch_durable(replace(state, kept=able)):
+        return False
+    if any(record.intent is not None or record.state is ServiceState.STARTING for record in state.services):
+        return True
+    # A dependent has no operation in progress between its dependency's start and the decision to start it.
+    with DefectBoundary(SCHEDULING):
+        proposals = decide_services(build_scheduler_context(state, state.now_ms))
+        return any(isinstance(proposal, Start) for proposal in proposals)
+    return False
