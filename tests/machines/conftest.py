@@ -56,7 +56,9 @@ def site_of(
 
 @contextmanager
 def boot_storage_lab(
-    nodes: int = 2, disks_mib: Sequence[int] = (1024,), watchdog: Watchdog = Watchdog.I6300ESB
+    nodes: int = 2,
+    disks_mib: Sequence[int] = (1024,),
+    watchdog: Watchdog | tuple[Watchdog, ...] = Watchdog.I6300ESB,
 ) -> Iterator[StorageLab]:
     """Boot machines with shared disks. The report of a failed test shows their logs."""
     with (

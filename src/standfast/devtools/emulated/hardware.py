@@ -28,6 +28,10 @@ class Watchdog(StrEnum):
     NONE = ""
     IPMI = "ipmi-bmc-sim"  # has no device file until ipmi_watchdog is loaded
     I6300ESB = "i6300esb"
+    CHIPSET = "q35"  # the iTCO of a q35 machine; it resets the machine after twice its timeout
+    INEFFECTIVE_CHIPSET = (
+        "q35-noreboot"  # the same as QEMU 7.2 has it by default: it never resets the machine
+    )
 
 
 class SmbiosIdentity(Struct, frozen=True, kw_only=True):

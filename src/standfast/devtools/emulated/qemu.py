@@ -10,6 +10,7 @@ CABLE = "cable"  # QEMU's netdev ID
 FIRMWARE_CODE = "/usr/share/OVMF/OVMF_CODE_4M.fd"
 FIRMWARE_SETTINGS = "/usr/share/OVMF/OVMF_VARS_4M.fd"
 TRANSLATED_MIB_MAX = 512  # translation cache; a boot fills half of it
+_NO_REBOOT = {Watchdog.CHIPSET: "false", Watchdog.INEFFECTIVE_CHIPSET: "true"}
 
 # These options speed up emulation. CPU vulnerability mitigations would discard translated code at each system
 # call, and address randomization would retranslate libraries for each process. systemd's seccomp filters and
@@ -40,9 +41,10 @@ def build_cpu_options(*, kvm: bool) -> tuple[str, ...]:
 def build_command(rack: Rack, machine: Hardware, settings: str) -> tuple[str, ...]:
     """Return a machine's QEMU command line. `settings` is its copy of FIRMWARE_SETTINGS."""
     name = machine.name
+    chipset = "q35" if machine.watchdog in _NO_REBOOT else "pc"
     return (
         PROGRAM,
-        *("-name", name, "-machine", "pc", "-smp", "1", "-m", str(machine.memory_mib)),
+        *("-name", name, "-machine", chipset, "-smp", "1", "-m", str(machine.memory_mib)),
         *build_cpu_options(kvm=rack.kvm),
         *("-nodefaults", "-display", "none", "-boot", "n"),
         *(_build_uefi_options(settings) if machine.firmware is Firmware.UEFI else ()),
@@ -83,6 +85,8 @@ def _build_system_options(rack: Rack, machine: Hardware) -> Iterator[str]:
         "module_blacklist=ata_piix,ata_generic "  # replaces the list above, because DLM can use sctp
         f"systemd.unit=multi-user.target lab_name={machine.name} lab_address={machine.address}"
     )
+    if machine.watchdog in _NO_REBOOT:
+        options += " modules_load=lpc_ich,iTCO_wdt"  # this system does not probe its hardware at boot
     yield from ("-kernel", system.kernel, "-initrd", system.initramfs, "-append", options)
     yield from ("-drive", f"if=virtio,format=raw,cache=unsafe,file={_escape_commas(system.disk)}")
     for layer in system.layers:
@@ -139,6 +143,8 @@ def _build_smbios_options(machine: Hardware) -> Sequence[str]:
 def _build_watchdog_options(machine: Hardware) -> Sequence[str]:
     if machine.watchdog is Watchdog.NONE:
         return ()
+    if machine.watchdog in _NO_REBOOT:
+        return ("-global", f"ICH9-LPC.noreboot={_NO_REBOOT[machine.watchdog]}", "-action", "watchdog=reset")
     if machine.watchdog is Watchdog.IPMI:
         return ("-device", f"{machine.watchdog.value},id=bmc", "-device", "isa-ipmi-kcs,bmc=bmc")
     return ("-device", machine.watchdog.value, "-action", "watchdog=reset")

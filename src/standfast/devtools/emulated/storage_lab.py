@@ -161,11 +161,12 @@ def create_storage_lab(
     progress: Callable[[str], None] = print,
     guard: Callable[[Path], AbstractContextManager[object]] = nullcontext,
     *,
-    watchdog: Watchdog = Watchdog.I6300ESB,
+    watchdog: Watchdog | tuple[Watchdog, ...] = Watchdog.I6300ESB,
 ) -> Iterator[StorageLab]:
     """Boot machines that share empty disks of the given sizes, and power them off on exit.
 
     Each has an authentication key and the file from `build_cluster_conf`, but the cluster is not started.
+    `watchdog` is the model for all machines, or one for each.
     `guard` receives the directory with the logs, and its context is exited while they still exist.
     The caller removes `directory`. Raises StandfastError or OSError.
     """
@@ -178,9 +179,10 @@ def create_storage_lab(
     for disk, size in zip(disks, disks_mib, strict=True):
         with Path(disk.file).open("wb") as file:
             file.truncate(size * 1024 * 1024)
+    watchdogs = watchdog if isinstance(watchdog, tuple) else (watchdog,) * nodes
     hardware = [
-        structs.replace(machine, system=system, disks=disks, watchdog=watchdog, has_ipxe=False)
-        for machine, system in zip(build_rack_hardware(nodes), systems, strict=True)
+        structs.replace(machine, system=system, disks=disks, watchdog=model, has_ipxe=False)
+        for machine, system, model in zip(build_rack_hardware(nodes), systems, watchdogs, strict=True)
     ]
     kvm = has_kvm(cache, progress)
     with StorageLab.up(directory / "lab", hardware, kvm=kvm, shared=[files]) as lab, guard(directory / "lab"):
