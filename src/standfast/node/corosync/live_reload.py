@@ -103,11 +103,11 @@ class CorosyncReloader:
         known = state if state is not None and state.document == document else None
         return await self._run_file_operation(lambda: self._write_corosync_conf(document, known))
 
-    async def stop_corosync(self) -> str:
-        """Shut down corosync on this node, and return "" or the error."""
+    async def stop_corosync(self, shut_down: Callable[[], None]) -> str:
+        """End corosync on this node with a blocking call, and return "" or the error."""
         try:
-            await call_in_thread_with_timeout(corosync_settings.shut_down, CALL_S_MAX)
-        except _Failure as failure:
+            await call_in_thread_with_timeout(shut_down, CALL_S_MAX)
+        except (*_Failure, OSError) as failure:
             return f"corosync did not exit ({failure}); stop it with: systemctl stop corosync"
         return ""
 

@@ -11,6 +11,7 @@ import signal
 import struct
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
@@ -19,7 +20,7 @@ from msgspec import Struct
 from standfast.conf.model import Cluster, ClusterNode
 from standfast.engine.corosync.blocking import call_in_background
 from standfast.engine.corosync.corosync_library import CorosyncError
-from standfast.engine.corosync.corosync_settings import read_cmap, reload_configuration
+from standfast.engine.corosync.corosync_settings import read_cmap, reload_configuration, shut_down
 from standfast.errors import EngineError
 from standfast.linux.file_replacement import open_descriptor
 from standfast.linux.kernel_calls import open_pidfd
@@ -31,6 +32,7 @@ ANSWER_S_MAX = 10.0  # timeout of a call to corosync
 LISTENS_S_MAX = 10.0  # longest wait for a starting corosync to accept calls
 RETRY_S = 0.1  # retry interval
 END_S_MAX = 60.0  # longest wait for corosync to exit after a signal
+PROMPT_END_S_MAX = 3.0  # how long a corosync that stalls other nodes may take to answer, and then to exit
 _FLOCK = "hhqqi4x"  # struct flock on 64 bit Linux: l_type, l_whence, l_start, l_len, l_pid
 
 T = TypeVar("T")
@@ -80,6 +82,23 @@ def find_corosync_process(pid_file: Path = PID_FILE) -> RunningCorosync | None:
         os.close(descriptor)
         return None
     return RunningCorosync(pid, descriptor)
+
+
+def end_corosync_promptly() -> None:
+    """Shut the local corosync down, and kill it if it refuses or delays that. Raises EngineError, OSError.
+
+    corosync refuses the request while it forms a ring, which a node that cannot reach all members does most of the time.
+    Source: corosync_sending_allowed in exec/main.c of corosync 3.1.7.
+    """
+    process = find_corosync_process()
+    if process is None:
+        call_corosync_with_timeout(shut_down)
+        return
+    with process:
+        with suppress(EngineError):
+            call_corosync_with_timeout(shut_down, PROMPT_END_S_MAX)
+            process.has_exited(PROMPT_END_S_MAX)
+        process.kill(ANSWER_S_MAX)
 
 
 def read_corosync_identity(of: RunningCorosync | None = None) -> CorosyncIdentity:

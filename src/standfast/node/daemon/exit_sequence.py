@@ -9,12 +9,14 @@ from standfast.cluster.fencing.fence_lease import must_stay_armed
 from standfast.cluster.maintenance.local_mode import can_detach
 from standfast.engine.contract import Engine
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
+from standfast.engine.corosync.corosync_settings import shut_down
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
 from standfast.linux.systemd import find_systemd
 from standfast.node.agents.running_agents import KILL_ALL_S_MAX, kill_services
 from standfast.node.control.call_handler import CallHandler
 from standfast.node.corosync.live_reload import CorosyncReloader
+from standfast.node.corosync.running_corosync import end_corosync_promptly
 from standfast.node.daemon import exit_reason as exits
 from standfast.node.daemon.locks.lock_subsystem import LockSubsystem
 from standfast.node.daemon.participant_loop import EventDispatcher
@@ -105,7 +107,7 @@ class ExitSequence:
             case exits.GaveWay(reason=because):
                 self._history.add("node.gives-way", self._nodename, because)
                 # Stop corosync first, because the other nodes are waiting for that.
-                await self._stop_corosync("so that the other nodes can continue")
+                await self._stop_corosync("so that the other nodes can continue", end_corosync_promptly)
                 await release_services()
                 await self._engine.close()
             case exits.Told(at_once=False):
@@ -176,11 +178,11 @@ class ExitSequence:
         """Stop corosync if the whole cluster halts for a new configuration, which corosync reads only at startup."""
         state = self._dispatcher.participant.session.state
         if state is not None and state.halt is not None:
-            await self._stop_corosync(f"for version {state.halt.version}")
+            await self._stop_corosync(f"for version {state.halt.version}", shut_down)
 
-    async def _stop_corosync(self, because: str) -> None:
+    async def _stop_corosync(self, because: str, end: Callable[[], None]) -> None:
         if self._reloader is not None:
-            text = await self._reloader.stop_corosync()
+            text = await self._reloader.stop_corosync(end)
             event = "corosync.not-ended" if text else "corosync.ended"
             self._history.add(event, self._nodename, text or because)
 
