@@ -119,7 +119,7 @@ def test_lone_node_warns_of_its_changes_and_does_not_strand_its_address(rig: Rig
         return " ".join(rig.shell("vapp1", f"standfast {command} 2>&1; echo status $?").split())
 
     eventually(lambda: all(is_settled(rig, name) for name in NAMES))
-    assert "only vapp1 has" not in run("node attribute set vapp1 rack=a")
+    assert "only vapp1 has" not in run("node attribute set rack a")
     rig.shell("vapp1", "standfast service move vip vapp2")
     rig.lab.kill("vapp2")
     eventually(lambda: ADDRESS in rig.shell("vapp1", "ip -o address"))
@@ -138,7 +138,7 @@ def test_lone_node_warns_of_its_changes_and_does_not_strand_its_address(rig: Rig
     assert ADDRESS in rig.shell("vapp1", "ip -o address")
 
     run("fence confirm vapp2 --yes")
-    for command in ("service disable db1", "node attribute set vapp1 rack=b", "cluster maintenance on"):
+    for command in ("service disable db1", "node attribute set rack b", "cluster maintenance on"):
         answer = run(command)
         assert "only vapp1 has stored this change" in answer
         assert answer.endswith("status 0")
