@@ -42,11 +42,16 @@ def is_lone_node(state: ClusterState) -> bool:
 
 
 def record_lone_decision(state: ClusterState) -> ClusterState:
-    """Note that a decision has just been stored. Each one renews the record, which tells the daemon to warn."""
-    if state.protocol < LONE_NODE_SINCE or not is_lone_node(state):
+    """Note a new decision until a second disk has it: any member may be left alone before its peer has stored it.
+
+    Each decision renews the records, which tells a lone daemon to warn.
+    """
+    if state.protocol < LONE_NODE_SINCE or not state.ballot.table.arbiter or len(state.config.nodes) < 2:
         return state
-    record = StoredRecord(LONE_DECISION, state.name_of(state.members[0].nodeid), permanent=YES)
-    return write_record(state, record, confirm=False)
+    for member in state.members:
+        record = StoredRecord(LONE_DECISION, state.name_of(member.nodeid), permanent=YES)
+        state = write_record(state, record, confirm=False)
+    return state
 
 
 def record_lone_updates(before: ClusterState, state: ClusterState) -> ClusterState:
@@ -54,10 +59,12 @@ def record_lone_updates(before: ClusterState, state: ClusterState) -> ClusterSta
     if state.protocol < LONE_NODE_SINCE:
         return _record_protocol_6_update(before, state)
     version, document = get_target_config(state)
-    is_offer = state.awaited_configs is not None and state.halt is None and before.halt is None
-    if document != get_target_config(before)[1] and not is_offer:
-        state = _clear_superseded_updates(before, state)
-        if is_lone_node(before) and is_lone_node(state):
+    if state.awaited_configs is None or state.halt is not None or before.halt is not None:  # not an offer
+        is_new = document != get_target_config(before)[1]
+        if is_new:
+            state = _clear_superseded_updates(before, state)
+        is_unshared = is_lone_node(before) if is_new else _has_lost_writer(before, state)
+        if is_unshared and is_lone_node(state):
             state = _write_update(state, state.members[0].nodeid, document, version)
     if not before.members:
         state = _clear_update_edited_offline(state)
@@ -80,6 +87,14 @@ def list_inactive_updates(state: ClusterState) -> list[LoneUpdate]:
     if state.protocol < LONE_NODE_SINCE and len(updates) < 2:  # protocol 6 does not clear obsolete records
         return []
     return [update for update in updates if update.digest != digest_document(get_target_config(state)[1])]
+
+
+def _has_lost_writer(before: ClusterState, state: ClusterState) -> bool:
+    """Return True if a member that has just been lost had yet to write a new version."""
+    distribution = before.distribution
+    if distribution is None or distribution.version == distribution.old_version:
+        return False
+    return any(state.member(nodeid) is None for nodeid in distribution.waiting)
 
 
 def _list_updates(state: ClusterState) -> list[LoneUpdate]:

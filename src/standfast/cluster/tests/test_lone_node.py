@@ -87,6 +87,27 @@ def test_node_that_rejoins_with_a_failed_disk_does_not_have_the_decision():
     assert "one-disk" in index_warnings(cluster)
 
 
+def test_decision_that_the_peer_misses_just_before_its_loss_is_shown():
+    cluster = UnfencedCluster(VIP)
+    cluster.tell("daemon 2 dies", "drain 1 by=1", "dies 2")
+    assert "one-disk" in index_warnings(cluster)
+
+
+def test_configuration_that_the_peer_misses_just_before_its_loss_is_shown():
+    cluster = UnfencedCluster(VIP)
+    cluster.tell("disk 2 by hand")
+    cluster.update(NEW_VIP)
+    assert "SUCCESS" in cluster.tell("dies 2")
+    assert "configuration version 2" in index_warnings(cluster)["one-disk"]
+
+
+def test_changes_that_both_nodes_have_stored_are_not_shown():
+    cluster = UnfencedCluster(VIP)
+    cluster.update(NEW_VIP)
+    cluster.tell("drain 2 by=1", "dies 1", "dies 2", "boots 1")
+    assert index_warnings(cluster) == {}
+
+
 def test_majority_of_three_nodes_needs_no_warning():
     cluster = UnfencedCluster(VIP, size=3)
     cluster.tell("dies 3", "drain 1 by=1")
