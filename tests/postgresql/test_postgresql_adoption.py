@@ -274,3 +274,19 @@ def test_repeating_the_command_changes_the_policy_and_adds_health_checks() -> No
         check = "curl --noproxy '*' -sf http://vapp2:8008/health"
         cluster.wait_for(lambda: cluster.try_run("core", check), "the health check")
         assert cluster.run("vapp1", f"head -1 {DATA}/postmaster.pid") == pid
+
+
+@pytest.mark.long
+def test_former_secondary_that_has_run_as_a_single_server_can_be_adopted() -> None:
+    with open_lab(2) as cluster:
+        cluster.run("vapp1", f"{ADOPT} --yes", "standfast service delete postgresql --cascade --yes --wait")
+        cluster.run(
+            "vapp2", f"rm {DATA}/standby.signal", f"{CONTROL} start", f"{SQL} 'create table later ()'"
+        )
+        cluster.run("vapp1", f"mv {DATA} {DATA}.old")
+        code = json.loads(cluster.run("vapp1", "standfast pair --json"))["code"]
+        output = cluster.run(
+            "vapp2", f"standfast adopt postgresql --replicas vapp1 --pair vapp1={code} --yes"
+        )
+        assert "a failover would lose no acknowledged write" in output
+        assert cluster.run("vapp1", f"{SQL} 'select count(*) from later'") == "0"

@@ -17,6 +17,7 @@ from standfast.devtools.simulation.faults.fault import (
     Crash,
     DiskFull,
     EraseDisk,
+    KillDaemon,
     PowerCut,
 )
 from standfast.devtools.simulation.run import run_world
@@ -165,6 +166,34 @@ def test_renamed_record_survives_a_cold_start_without_a_standby():
     world = build_world((LOST_MS + 10_000, PowerCut((500, 25_000, 500))), nosync=())
     schedule_edit(world, rename_database, LOST_MS)
     assert run_and_sample(world).service("primary:other").state == "started"
+
+
+def test_renamed_database_is_not_promoted_beside_its_unfenced_primary():
+    world = build_world((LOST_MS, KillDaemon(1, 12_000)), nosync=())
+    schedule_edit(world, rename_database, LOST_MS + 4_000)
+    state = run_and_sample(world, LOST_MS + 11_000)
+    assert list(state.replicas) == [RENAMED]
+    assert state.service("primary:other").owner is None
+
+
+def test_record_follows_a_rename_that_a_full_stop_installs():
+    world = build_world((LOST_MS + 10_000, PowerCut((500, 25_000, 500))), nosync=())
+    machine = world.machines[3]
+    cluster = rename_database(machine.disk)
+
+    def stop_cluster():
+        world.operators.config_request(machine, rename_database)  # only tells the rules of the rename
+        request = replace(world.operators.stop_request(machine), cluster=cluster, document="renamed")
+        world.send_operator_request(machine, request)
+
+    def install_files():
+        for stopped in world.machines.values():
+            stopped.disk = cluster
+
+    world.time.call_at(LOST_MS, stop_cluster)
+    world.time.call_at(LOST_MS + 10_100, install_files)
+    state = run_and_sample(world)
+    assert [promotion.term for promotion in state.replicas[RENAMED].record.promotions] == [1, 2]
 
 
 def test_replaced_machine_does_not_let_an_unverified_record_promote_an_outdated_copy():

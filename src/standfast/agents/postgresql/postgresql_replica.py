@@ -118,12 +118,14 @@ def _start(instance: Instance, out: TextIO) -> None:
     _validate(instance, out)
     _prepare_work_directory(instance)
     instance.load_state()
-    if problem := standby.describe_unknown_data(instance):
+    if has_left_recovery(instance):
+        log_line(out, describe_left_recovery(instance))  # no warning, which would outlast the reseed
+        # Clients could take its server for the primary.
+        processes.stop_server(instance, out, time_left_s(instance.env) / 2)
+    elif problem := standby.describe_unknown_data(instance):
         # After a restore or upgrade a seed follows, which a warning would outlast. The report has the problem too.
         if get_base_identity(instance.order.identity) == instance.order.identity:
             contract.warn(out, problem)
-        if has_left_recovery(instance):  # clients could take its server for the primary
-            processes.stop_server(instance, out, time_left_s(instance.env) / 2)
     elif not _is_server_recorded(instance) and not processes.is_worker_running(instance, "rebuild"):
         _restart_as_standby(instance, out)
     with processes.switch_to_root():

@@ -2,6 +2,7 @@
 
 The record describes the data, which a rename does not change. Without it, the next election could only compare the
 configured copies. The RENAME record of the durable store links both names, also over a restart of the cluster.
+No election can overlap the old primary, because the handover stops every copy before one starts under the new name.
 """
 
 from collections.abc import Collection
@@ -20,7 +21,6 @@ from standfast.cluster.replicas.stored_record import (
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import OFFSET, REPLICATION, get_record, put_record
 from standfast.cluster.store.renamed_services import list_unfinished_renames
-from standfast.conf.instances import make_primary_name
 from standfast.ids import ServiceName
 from standfast.wire.protocol_versions import RENAMED_RECORDS_SINCE
 
@@ -30,13 +30,13 @@ def find_record_heir(state: ClusterState, name: ServiceName) -> ServiceName | No
 
     That can be the old name, if the cluster has restarted before the new cluster.conf was written.
     """
-    for other in _list_other_names(state, name):
-        if (
-            other in index_replicated_clones(state.config)
-            and not get_record(state.store, REPLICATION, other).value
-        ):
-            return other
-    return None
+    if state.protocol < RENAMED_RECORDS_SINCE:
+        return None
+    renames = list_unfinished_renames(state)
+    other = renames.get(name) or next((old for old, new in renames.items() if new == name), None)
+    if other is None or other not in index_replicated_clones(state.config):
+        return None
+    return None if get_record(state.store, REPLICATION, other).value else other
 
 
 def copy_record(
@@ -56,20 +56,3 @@ def copy_record(
     )
     state = put_replica_set(replace(state, store=store, store_index=state.index), heir, moved)
     return mark_unverified_disks(state, heir)
-
-
-def may_have_primary_under_other_name(state: ClusterState, name: ServiceName) -> bool:
-    """Return True until the primary role of the clone's former name is known to have stopped."""
-    roles = (state.service(make_primary_name(other)) for other in _list_other_names(state, name))
-    return any(role is not None and (role.owner is not None or role.may_run_on) for role in roles)
-
-
-def _list_other_names(state: ClusterState, name: ServiceName) -> list[ServiceName]:
-    """Return the names that unfinished renames link to this one, directly or through further renames."""
-    if state.protocol < RENAMED_RECORDS_SINCE:
-        return []
-    links = list_unfinished_renames(state).items()
-    names = [name]
-    for known in names:  # the list grows during the loop
-        names += [other for link in links if known in link for other in link if other not in names]
-    return names[1:]

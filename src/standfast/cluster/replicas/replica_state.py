@@ -40,7 +40,6 @@ from standfast.cluster.replicas.promotion_rule import (
 from standfast.cluster.replicas.renamed_records import (
     copy_record,
     find_record_heir,
-    may_have_primary_under_other_name,
 )
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported, ReplicaSet
 from standfast.cluster.replicas.stored_record import (
@@ -220,7 +219,6 @@ def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
     if not replicas.is_durable and replicas.version and is_record_durable(state, replicas):
         replicas = replace(replicas, is_durable=True)
     is_vacant = view.role is not None and view.owner is None and not view.role.may_run_on
-    is_vacant = is_vacant and not may_have_primary_under_other_name(state, view.name)
     is_electing = is_vacant and state.maintenance is None
     if is_electing != replicas.is_electing:
         replicas = replace(replicas, is_electing=is_electing, key=make_report_key(state))

@@ -66,7 +66,7 @@ class ChangeCopy(Struct, frozen=True, kw_only=True):
         The cluster answers a force once the promotion has begun, and withdraws it if this call ends earlier.
         """
         try:
-            answer = context.ask(plan.call, timeout_s=ANSWER_S_MAX)
+            answer = context.ask(plan.call, timeout_s=ANSWER_S_MAX, progress=context.reporter.warn)
         except UnreachableError as error:
             if self.action is not ReplicaAction.FORCE or error.code != "daemon-timeout":
                 raise
