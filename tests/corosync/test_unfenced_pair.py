@@ -116,7 +116,7 @@ def test_leaders_fail_over_alone_and_the_merge_restarts_no_follower(rig: Rig) ->
 
 def test_lone_node_warns_of_its_changes_and_does_not_strand_its_address(rig: Rig) -> None:
     def run(command: str) -> str:
-        return " ".join(rig.shell("vapp1", f"standfast {command} 2>&1; echo status $?").split())
+        return " ".join(rig.shell("vapp1", f"standfast {command} 2>&1 || echo FAILED").split())
 
     eventually(lambda: all(is_settled(rig, name) for name in NAMES))
     assert "only vapp1 has" not in run("node attribute set rack a")
@@ -141,4 +141,4 @@ def test_lone_node_warns_of_its_changes_and_does_not_strand_its_address(rig: Rig
     for command in ("service disable db1", "node attribute set rack b", "cluster maintenance on"):
         answer = run(command)
         assert "only vapp1 has stored this change" in answer
-        assert answer.endswith("status 0")
+        assert not answer.endswith("FAILED")

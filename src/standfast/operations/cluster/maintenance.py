@@ -117,7 +117,16 @@ def send_request(context: Context, call: ChangeMaintenance) -> Answer:
             context.reporter.report(f"Waiting: {decode_fields(answer.text, answer.fields).problem}")
         return False
 
-    answer = repeat_until(lambda: context.ask(call, timeout_s=PROBE_S_MAX), is_final, BUSY_S_MAX, RETRY_S)
+    def pass_on_warning(progress: str) -> None:
+        if progress.startswith("warning: "):
+            context.reporter.warn(progress.removeprefix("warning: "))
+
+    answer = repeat_until(
+        lambda: context.ask(call, timeout_s=PROBE_S_MAX, progress=pass_on_warning),
+        is_final,
+        BUSY_S_MAX,
+        RETRY_S,
+    )
     if not isinstance(answer, Failure):
         return answer
     raise StandfastError(answer.text, code=answer.code)
