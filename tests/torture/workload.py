@@ -71,7 +71,7 @@ class Variant(NamedTuple):
         fence_disks = 3 if first and not (hosts and hangs) else 1  # a lab has at most eight disks
         size = 2 + seed % 2
         if fencing == "watchdogs":
-            size = 5 if workload == "services" and first and seed % 2 else 3
+            size = 5 if workload == "services" and seed % 5 == 3 else 3
         return cls(
             nodes=tuple(f"vapp{number}" for number in range(1, size + 1)),
             systemd=workload in ("services", "clones") and first and not needs_lab,
