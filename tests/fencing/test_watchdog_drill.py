@@ -26,6 +26,9 @@ def test_only_a_reset_by_the_device_proves_a_watchdog(cluster: Cluster) -> None:
     enabled = cluster.lab.node("vapp2").run(ENABLE.split())
     assert "the watchdog is unproven on vapp1, vapp2, vapp3" in enabled.stdout + enabled.stderr
     assert check_devices(cluster) == dict.fromkeys(NODES, "unproven")
+    cluster.wait_for(
+        lambda status: "watchdog unproven" in {problem.state for problem in status.problems or ()}
+    )
 
     defect = cluster.paths.get_watchdog_defect_marker("vapp3")
     defect.touch()

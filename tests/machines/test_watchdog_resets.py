@@ -83,9 +83,11 @@ def test_node_resets_in_maintenance_mode_although_its_daemon_started_nothing(
     lab.disconnect_network(node.name)
     operator.wait_until(f"clustat | grep '{node.name} .*Offline'")
 
-    # A wait cannot show that an absent node has stopped what was started by hand, so the command may fail.
-    if operator.run(f"standfast fence node {node.name} --yes").returncode == 0:
-        assert count_resets(lab, node) == resets + 1
+    # The cluster cannot know that the watchdog of an absent node is armed, so it does not count a wait as a fencing.
+    refusal = operator.run(f"standfast fence node {node.name} --yes")
+    assert (refusal.returncode, "standfast fence confirm" in refusal.stdout + refusal.stderr) == (1, True), (
+        refusal
+    )
     node.wait_until(f"! {SERVES}")
     assert count_resets(lab, node) == resets + 1
 
