@@ -221,8 +221,10 @@ def assess_service_state(
 
 def find_awaited_event(record: ServiceRecord) -> str:
     """Return what a service without an operation in progress waits for, as in `ServiceStatus.waits_for`."""
-    if record.intent is not None or record.frozen:
+    if record.intent is not None:
         return ""
+    if record.frozen:  # a freeze does not turn an outage into a planned one
+        return "repair" if record.is_disabled_by_failure else ""
     if record.removed and is_stuck(record):
         return "removal"
     if is_held_in_standby(record):
