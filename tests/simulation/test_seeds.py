@@ -194,6 +194,12 @@ def test_operator_restarts_a_daemon_whose_fencing_is_deferred() -> None:
     assert any("node1 can start nothing" in line for line in result.log)
 
 
+@pytest.mark.long
 def test_race_between_two_messages_is_not_blamed_on_a_restart() -> None:
     """The service goes to a rebooted node only if that is online before the service is reported as stopped."""
     assert run_seed(940000231, ScenarioFamily.ARBITER).violations == ()
+
+
+@pytest.mark.long
+def test_operator_unfreezes_a_removed_service_that_holds_up_a_request() -> None:
+    assert run_seed(941000026, ScenarioFamily.STRUCTURE).violations == ()

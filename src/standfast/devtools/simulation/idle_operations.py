@@ -22,6 +22,8 @@ from standfast.devtools.simulation.faults.fault_effects import (
 from standfast.devtools.simulation.machine import Machine
 from standfast.devtools.simulation.world import World
 from standfast.ids import ServiceName
+from standfast.services.state.handover import Handovers
+from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import ServiceState
 from standfast.wire.attributes import AttributeKind
 from standfast.wire.bans import list_bans
@@ -96,16 +98,28 @@ class IdleOperations:
             self._wait(RESTART_MS)
 
     def _await_idle(self, *, may_repair: bool = False) -> ClusterState:
-        """Wait until the cluster is idle. With `may_repair`, start what is down and end maintenance mode."""
+        """Wait until the cluster is idle. With `may_repair`, start what is down, and end what blocks it."""
         world = self._world
         for waited_ms in range(0, PATIENCE_MS, LOOK_MS):
             self._wait(LOOK_MS)
             if may_repair and waited_ms % RESTART_MS == RESTART_MS - LOOK_MS:
                 start_everything(world)
                 maintenance.end_remaining_maintenance(world)
+                self._unfreeze_awaited_services()
             if (state := world.idleness.look()) is not None and not (may_repair and state.maintenance):
                 return state
         raise UnsettledError(f"L6 at {world.time.now_ms} ms: the cluster does not become idle")
+
+    def _unfreeze_awaited_services(self) -> None:
+        """Do as the status says if a request waits for a start that needs the old resources of a frozen service."""
+        machine = next(iter(self._world.machines.values()))
+        if machine.daemon is None or (state := machine.daemon.participant.session.state) is None:
+            return
+        names = (request.service for request in state.requests if isinstance(request, ServiceRequest))
+        for record in filter(None, map(state.service, names)):
+            for holder in Handovers(state.services).find_holders(record):
+                if holder.frozen:
+                    self._ask(machine, Operation.UNFREEZE, get_configured_name(holder.name))
 
     def _wait(self, ms: int) -> None:
         if not self._advance(ms):

@@ -19,6 +19,7 @@ from standfast.devtools.simulation.rules.instances import InstanceRule, Instance
 from standfast.devtools.simulation.rules.interruptions import find_failure
 from standfast.devtools.simulation.rules.node_faults import RECOVERY_MS
 from standfast.ids import NodeId, ServiceName
+from standfast.membership.votes import allows_minority_quorum
 from standfast.services.state.probation import PROBATION_MS_MAX
 from standfast.wire.health import Problem, ProblemKind
 from standfast.wire.protocol_versions import DISABLE_REASON_SINCE
@@ -51,6 +52,8 @@ class FalseAlarm(InstanceRule):
         self._now_ms = step.at_ms
         if isinstance(step, steps.ServiceActionEnded) and step.start:
             self._started_ms[get_configured_name(step.service)] = step.at_ms
+        if isinstance(step, steps.OperatorRequestSent | steps.AttributeChanged):
+            self._events[""].add("change")
         match step:
             case steps.ProblemsShown() if self._config and not self._is_faulty(step.nodeid):
                 self._unfit = step.unfit
@@ -135,8 +138,21 @@ class FalseAlarm(InstanceRule):
             case ProblemKind.FENCE_DEVICE_MISSING:
                 may_need_one = "requires fencing" in self._events[""]
                 return may_need_one and not all(node.methods for node in config.nodes)
+            case _:
+                return self._explains_notice(topic, events, config)
+
+    def _explains_notice(self, topic: str, events: set[str], config: Cluster) -> bool:
+        """Return True if a warning, or a mode that an operator chooses, has its cause. `events` are its subject's."""
+        match topic:
+            case "one-disk":
+                return self._count_healthy_nodes(config) == 1 and "change" in self._events[""]
             case "dropped-update":
-                return config.two_node and {"update", "requires quorum"} <= self._events[""]
+                return allows_minority_quorum(config) and "update" in self._events[""]
+            case "stranded":
+                is_node_lost = self._count_healthy_nodes(config) < len(config.nodes)
+                return is_node_lost and {"update", "requires quorum"} <= self._events[""]
+            case "second-instance":
+                return {"maintenance on", "requires quorum"} <= self._events[""]
             case "handover":
                 return "update" in self._events[""]
             case "store" | "health":
@@ -155,6 +171,9 @@ class FalseAlarm(InstanceRule):
 
     def _is_faulty(self, nodeid: NodeId) -> bool:
         return self.instances.faults.is_faulty(nodeid, self.instances.now_ms)
+
+    def _count_healthy_nodes(self, config: Cluster) -> int:
+        return sum(not self._is_faulty(node.nodeid) for node in config.nodes)
 
     def _may_lack_quorum(self, config: Cluster, *, failures: int) -> bool:
         """Return True unless the healthy nodes keep a majority after this many more failures."""

@@ -1,5 +1,7 @@
 """S8, S12 and A1 accept an interruption, a fencing or an alarm with its cause, and reject it with any other."""
 
+from itertools import chain, combinations
+
 import pytest
 from msgspec.structs import replace
 
@@ -172,6 +174,27 @@ def test_interruption_needs_a_reason(history, violation):
 ])  # fmt: skip
 def test_node_that_can_serve_nothing_spares_its_only_peer(history, is_broken):
     assert bool(find_violation("S12", (*history, steps.FenceBegan(3, B, A)))) == is_broken
+
+
+UPDATE, B_OFF, C_OFF = decide("update", ""), steps.PowerOff(2, B), steps.PowerOff(2, C)
+FLOATING = update(OTHER, requires_fencing=False)
+TWO_NODE_MODE = steps.PolicyActivated(2, replace(CONFIG, two_node=True))
+
+
+@pytest.mark.parametrize(("topic", "conditions"), [
+    ("one-disk", (UPDATE, (B_OFF,), (C_OFF,))),
+    ("dropped-update", (UPDATE, (TWO_NODE_MODE,))),
+    ("stranded", (UPDATE, (FLOATING,), (C_OFF,))),
+    ("second-instance", (decide("maintenance on", ""), (FLOATING,))),
+])  # fmt: skip
+def test_warning_needs_each_of_its_conditions(topic, conditions):
+    shown = steps.ProblemsShown(
+        9_000, A, (Problem(severity=Severity.HINT, text="", place=Place("nodes"), key=topic),)
+    )
+
+    assert find_violation("A1", (*chain(*conditions), shown)) == ""
+    for others in combinations(conditions, len(conditions) - 1):
+        assert "without a cause" in find_violation("A1", (*chain(*others), shown))
 
 
 @pytest.mark.parametrize(("kind", "subject", "cause", "other_event"), [
