@@ -203,3 +203,8 @@ def test_race_between_two_messages_is_not_blamed_on_a_restart() -> None:
 @pytest.mark.long
 def test_operator_unfreezes_a_removed_service_that_holds_up_a_request() -> None:
     assert run_seed(941000026, ScenarioFamily.STRUCTURE).violations == ()
+
+
+@pytest.mark.long
+def test_removed_service_that_cannot_be_stopped_is_the_same_outcome_after_a_restart() -> None:
+    assert run_seed(940030050, ScenarioFamily.REQUIRES).violations == ()

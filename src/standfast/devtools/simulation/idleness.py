@@ -117,7 +117,9 @@ class IdleObserver:
             for name, truth in (*machine.services.items(), *machine.roles.items()):
                 yield f"{name} is {truth} on node {machine.nodeid}"
         for record in state.services:
-            if record.state in (ServiceState.DISABLED, ServiceState.FAILED):
+            if record.removed and record.state in (ServiceState.DISABLED, ServiceState.FAILED):
+                yield f"{record.name} cannot be removed"  # the status shows it as failed in either state
+            elif record.state in (ServiceState.DISABLED, ServiceState.FAILED):
                 yield f"{record.name} is {record.state}"
             if record.frozen:
                 yield f"{record.name} is frozen"

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from itertools import product
 from math import inf
 
+from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster, walk_resources
 from standfast.devtools.simulation import chronicle as steps
@@ -135,6 +136,8 @@ class FalseAlarm(InstanceRule):
                 return f"{service} on {problem.node}" in self._unfit
             case ProblemKind.FENCE_DEVICE_FAILED:
                 return problem.about in self._unfit
+            case ProblemKind.FENCE_DEVICE_UNTESTED:  # drills are not simulated
+                return is_fenced_by_watchdog(config, self._nodes[subject])
             case ProblemKind.FENCE_DEVICE_MISSING:
                 may_need_one = "requires fencing" in self._events[""]
                 return may_need_one and not all(node.methods for node in config.nodes)
