@@ -26,6 +26,7 @@ from standfast.node import watchdog
 from standfast.node.daemon.liveness import GRACE_TIMEOUTS
 from standfast.node.daemon.storage.dlm_subsystem import WITHDRAWAL_S_MAX
 from standfast.node.fencing.device_checks import POWER_DOWN_S
+from standfast.node.fencing.watcher import FALLBACK_DELAY_MS
 from standfast.node.services import agent_delays, replica_driver, restart_backoff
 from standfast.resources import agent_call, declaration, endpoint
 from standfast.resources.builtin import BUILTIN_AGENTS
@@ -228,6 +229,12 @@ def _list_fencings() -> Iterator[Row]:
         reset,
         f"a watchdog timeout of {self_fencing.WATCHDOG_S_MIN} s, once the lease has expired",
         "watchdog_timeout lease_margin",
+    )
+    yield (
+        "A watchdog has expired without a reset (opt-in)",
+        f"{reset} through SysRq",
+        f"{FALLBACK_DELAY_MS / 1000:g} s",
+        "",
     )
     yield (
         "A fence device reports a running node as off",

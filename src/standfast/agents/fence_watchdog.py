@@ -66,7 +66,7 @@ def _perform_action(action: str, options: fence_agent.Options, streams: fence_ag
         return fence_agent.FenceExit.SUCCESS
     pause(wait_s)
     log_line(
-        streams.out, f"Success: {wait_s:.0f} s have passed, after which the watchdog of {node} has reset it"
+        streams.out, f"Success: {wait_s:.0f} s have passed, in which the watchdog of {node} must reset it"
     )
     return fence_agent.FenceExit.SUCCESS
 

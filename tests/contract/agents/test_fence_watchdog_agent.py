@@ -30,4 +30,4 @@ def test_wait_has_passed_when_it_says_so() -> None:
     begun_at = time.monotonic()
     status, out, _ = fence("nodename=vapp2\naction=off\nwait=2\n")
     assert (status, time.monotonic() - begun_at >= 2) == (0, True)
-    assert "after which the watchdog of vapp2 has reset it" in out
+    assert "in which the watchdog of vapp2 must reset it" in out
