@@ -280,6 +280,7 @@ def test_repeating_the_command_changes_the_policy_and_adds_health_checks() -> No
 def test_former_secondary_that_has_run_as_a_single_server_can_be_adopted() -> None:
     with open_lab(2) as cluster:
         cluster.run("vapp1", f"{ADOPT} --yes", "standfast service delete postgresql --cascade --yes --wait")
+        cluster.run("vapp2", f"sed -i '/managed by Standfast/d' {CONFIG}/pg_hba.conf {CONFIG}/pg_ident.conf")
         cluster.run(
             "vapp2", f"rm {DATA}/standby.signal", f"{CONTROL} start", f"{SQL} 'create table later ()'"
         )
