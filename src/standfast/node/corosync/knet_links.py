@@ -9,14 +9,18 @@ import asyncio
 from collections.abc import Callable, Collection, Iterator, Sequence
 
 from standfast.conf.corosync.ports import list_link_ports
-from standfast.conf.corosync.timers import WITHDRAWAL_CHECK_MS_MAX, WITHDRAWAL_CHECKS
+from standfast.conf.corosync.timers import WITHDRAWAL_CHECK_MS_MAX
 from standfast.conf.model import Cluster
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.engine.corosync.corosync_library import CorosyncError
 from standfast.engine.corosync.corosync_settings import list_reachable_nodes, read_link_statistics
 from standfast.errors import StandfastError
 from standfast.ids import NodeId
-from standfast.node.corosync.partial_split import find_partial_partition, query_peer_node_lists
+from standfast.node.corosync.partial_split import (
+    WithdrawalTimer,
+    find_partial_partition,
+    query_peer_node_lists,
+)
 from standfast.node.event_loop_yielding import compute_aligned_delay_s
 from standfast.wire.health import WarningFields
 
@@ -26,6 +30,8 @@ _NO_THREAD = (RuntimeError, MemoryError)
 Link = tuple[NodeId, int]
 """A corosync link, as the peer's node id and the link number."""
 CALL_S_MAX = 5.0
+REPLY_S_MAX = 4.0  # a corosync that keeps forming rings answers its daemon slowly
+RECHECK_S = 1.0
 
 
 class PeerReachabilityMonitor:
@@ -56,15 +62,21 @@ class PeerReachabilityMonitor:
         self._withdraw = withdraw
         self._record_event = record_event
         self._unreachable: list[str] = []
-        self._excluded_polls = 0  # consecutive polls that found this node excluded
+        self._withdrawal = WithdrawalTimer()
+        self._is_inconclusive = False  # the last poll could not tell whether this node is excluded
         self.warning: WarningFields | None = None
 
     async def run(self) -> None:
         """Poll the links until cancelled; corosync has no event for link state changes."""
         while True:
-            self.warning = await self._poll_links() if self._has_trouble() else None
-            pause_s = min(WITHDRAWAL_CHECK_MS_MAX, self._token_ms()) / 1000
-            await asyncio.sleep(compute_aligned_delay_s(pause_s))
+            self._is_inconclusive = False
+            if self._has_trouble():
+                self.warning = await self._poll_links()
+            else:
+                self.warning, self._withdrawal = None, WithdrawalTimer()
+            # Rings re-form about once per period, so each regular poll could meet corosync at the same bad moment.
+            pause_s = RECHECK_S if self._is_inconclusive else compute_aligned_delay_s(self._get_period_s())
+            await asyncio.sleep(pause_s)
 
     async def _poll_links(self) -> WarningFields | None:
         cluster = self._cluster()
@@ -73,6 +85,7 @@ class PeerReachabilityMonitor:
         try:
             heard = await call_in_thread_with_timeout(lambda: list_reachable_nodes(others, links), CALL_S_MAX)
         except (StandfastError, CorosyncError, TimeoutError):
+            self._is_inconclusive = True
             return None  # the engine reports an unresponsive corosync
         unreachable = [name for nodeid, name in others.items() if nodeid not in heard]
         names = [name for nodeid, name in others.items() if nodeid in heard]
@@ -104,20 +117,26 @@ class PeerReachabilityMonitor:
         self, cluster: Cluster, heard: Collection[NodeId], unreachable: Sequence[str]
     ) -> None:
         """Withdraw this node if it keeps breaking up a quorate ring of the other nodes."""
-        partition = None
+        partition, began_s = None, asyncio.get_running_loop().time()
         if heard and unreachable and self._lacks_quorum():
             try:
                 answers = await call_in_thread_with_timeout(
-                    lambda: query_peer_node_lists(cluster, self._config_path, heard), CALL_S_MAX
+                    lambda: query_peer_node_lists(cluster, self._config_path, heard, limit_s=REPLY_S_MAX),
+                    CALL_S_MAX,
                 )
             except (StandfastError, OSError):  # missing key, unresolved name, or timeout
+                self._is_inconclusive = True
                 return
-            if not answers.peer_confs:
-                return  # inconclusive: a daemon that cannot join the ring keeps restarting
+            if not any(peer_conf.ring for peer_conf in answers.peer_confs):
+                self._is_inconclusive = True  # the peer's corosync is busy, or its daemon is restarting
+                return
             partition = find_partial_partition(cluster, self._nodeid, answers.peer_confs, unreachable)
-        self._excluded_polls = 0 if partition is None else self._excluded_polls + 1
-        if partition is not None and self._excluded_polls == WITHDRAWAL_CHECKS:
+        is_due = self._withdrawal.record_check(partition, began_s, self._get_period_s())
+        if partition is not None and is_due:
             self._withdraw(partition.description)
+
+    def _get_period_s(self) -> float:
+        return min(WITHDRAWAL_CHECK_MS_MAX, self._token_ms()) / 1000
 
 
 def describe_reachability(heard: Sequence[str], unreachable: Sequence[str]) -> WarningFields | None:

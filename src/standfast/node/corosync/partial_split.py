@@ -20,14 +20,24 @@ from ipaddress import ip_address
 from msgspec import Struct
 
 from standfast.conf.corosync.ports import Protocol, list_link_ports
-from standfast.conf.corosync.timers import KNET_TICK_MS, compute_effective_token_ms, compute_ping_timers
+from standfast.conf.corosync.timers import (
+    KNET_TICK_MS,
+    WITHDRAWAL_CHECKS,
+    compute_effective_token_ms,
+    compute_ping_timers,
+)
 from standfast.conf.messaging import LinkSettings
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.linux.waiting import pause
 from standfast.node.corosync.active_key import compute_fingerprint
 from standfast.node.corosync.corosync_process import get_key_path, resolve_addresses
-from standfast.node.corosync.node_list_sharing import NodeListReplies, PeerCorosyncConf, query_node_lists
+from standfast.node.corosync.node_list_sharing import (
+    ASK_S_MAX,
+    NodeListReplies,
+    PeerCorosyncConf,
+    query_node_lists,
+)
 
 RETRY_S = 2.0  # retry interval while a node waits for a link
 # At startup, the extra time for a busy node to reply while another is unreachable. Starting without its reply could
@@ -60,6 +70,27 @@ class NodeListWait(Struct, frozen=True, kw_only=True):
 
     message: str
     is_limited: bool
+
+
+class WithdrawalTimer:
+    """Decides when a running node withdraws: once checks have found it excluded for long enough, and none has not.
+
+    Watchdog leases cover that time, but no more. So it is measured by the clock, and a check that learns nothing, because
+    a reply was late or had no ring, neither ends nor extends it.
+    """
+
+    def __init__(self) -> None:
+        self._since_s: float | None = None
+
+    def record_check(self, partition: PartialPartition | None, began_s: float, period_s: float) -> bool:
+        """Record the result of a check that learned a ring, or needed none. Return True if the node must withdraw."""
+        if partition is None:
+            self._since_s = None
+            return False
+        if self._since_s is None:
+            self._since_s = began_s
+        # Half a period allows for a first check that began late.
+        return began_s - self._since_s >= (WITHDRAWAL_CHECKS - 1.5) * period_s
 
 
 def find_partial_partition(
@@ -124,6 +155,7 @@ def query_peer_node_lists(
     others: Collection[NodeId],
     fingerprint: str = "",
     *,
+    limit_s: float = ASK_S_MAX,
     extension_s: float = 0.0,
 ) -> NodeListReplies:
     """Request the node list from the nodes `others`. `where` names cluster.conf in messages. Raises ConfError, OSError."""
@@ -134,6 +166,7 @@ def query_peer_node_lists(
         list_link_ports(cluster)[0],
         cluster.name,
         get_key_path(cluster),
+        limit_s,
         fingerprint=fingerprint,
         extension_s=extension_s,
     )

@@ -7,6 +7,7 @@ from standfast.ids import NodeId
 from standfast.node.corosync.node_list_sharing import NodeListReplies, PeerCorosyncConf
 from standfast.node.corosync.partial_split import (
     PartialPartition,
+    WithdrawalTimer,
     decide_node_list_wait,
     find_partial_partition,
     list_unreported_nodes,
@@ -88,3 +89,25 @@ def test_running_node_without_a_list_is_awaited(
     wait = decide_node_list_wait(cluster(*[1] * nodes), frozenset({"n2"}), frozenset(unreachable.split()))
     assert wait is not None
     assert (wait.is_limited, text in wait.message) == (is_limited, True)
+
+
+EXCLUDED = PartialPartition(reporter="n3", missing=("n2",))
+
+
+@pytest.mark.parametrize(
+    ("checks", "is_due"),
+    [
+        ({0: EXCLUDED, 4: EXCLUDED, 8: EXCLUDED}, True),
+        ({1: EXCLUDED, 4: EXCLUDED, 8: EXCLUDED}, True),  # the first began late
+        ({0: EXCLUDED, 8: EXCLUDED}, True),  # the second learned nothing
+        ({0: EXCLUDED, 4: EXCLUDED}, False),
+        ({3.5: EXCLUDED, 4: EXCLUDED, 8: EXCLUDED}, False),  # the first was a repetition
+        ({0: EXCLUDED, 4: None, 8: EXCLUDED, 12: EXCLUDED}, False),
+    ],
+)
+def test_node_withdraws_once_it_has_been_excluded_for_two_periods(
+    checks: dict[float, PartialPartition | None], *, is_due: bool
+) -> None:
+    timer = WithdrawalTimer()
+    results = [timer.record_check(partition, began_s, 4) for began_s, partition in checks.items()]
+    assert results == [False] * (len(checks) - 1) + [is_due]
