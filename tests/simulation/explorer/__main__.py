@@ -7,7 +7,13 @@ import time
 from collections.abc import Sequence
 from itertools import product
 
-from tests.simulation.explorer.clusters import DETACH_WORKLOAD, LAYOUTS, QUORUM_WORKLOADS, WORKLOADS
+from tests.simulation.explorer.clusters import (
+    DETACH_WORKLOAD,
+    LAYOUTS,
+    QUORUM_WORKLOADS,
+    WORKLOADS,
+    explain_mismatch,
+)
 from tests.simulation.explorer.remedies import list_remedies
 from tests.simulation.explorer.search import THEMES, Search, Violation, take_step
 from tests.simulation.explorer.steps import list_steps
@@ -31,8 +37,9 @@ def main(argv: Sequence[str]) -> int:
     options = parser.parse_args(argv)
     if options.depth < 1:
         parser.error("--depth must be at least 1")
-    if list(options.workload) == [DETACH_WORKLOAD] and "three" not in options.layout:
-        parser.error(f"{DETACH_WORKLOAD} needs --layout three")
+    mismatches = [explain_mismatch(*cluster) for cluster in product(options.layout, options.workload)]
+    if all(mismatches):
+        parser.error(mismatches[0])
     if options.replay is not None:
         if len(options.layout) > 1 or len(options.workload) > 1:
             parser.error("--replay needs one --layout and one --workload")
@@ -42,7 +49,7 @@ def main(argv: Sequence[str]) -> int:
     return max(
         _run_search(layout, workload, theme, options)
         for layout, workload, theme in searches
-        if workload != DETACH_WORKLOAD or layout == "three"
+        if not explain_mismatch(layout, workload)
     )
 
 

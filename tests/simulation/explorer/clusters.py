@@ -9,6 +9,7 @@ from standfast.conf.model import Cluster
 LAYOUTS = {
     "two": (2, '<cman two_node="1" expected_votes="1"/>'),
     "three": (3, ""),
+    "leases": (3, ""),
     "qdevice": (2, '<quorumd model="net" host="qnetd"/>'),
 }
 WORKLOADS = {
@@ -25,6 +26,15 @@ PRIMARY = "primary:db"
 MOVABLE_ADDRESS = "192.0.2.4"
 
 
+def explain_mismatch(layout: str, workload: str) -> str:
+    """Return why a workload cannot be combined with a layout, or ""."""
+    if workload == DETACH_WORKLOAD and layout != "three":
+        return f"{DETACH_WORKLOAD} needs --layout three"
+    if workload.endswith("no-device") and layout == "leases":
+        return f"{workload} has no fence device, and therefore no leases; use --layout three"
+    return ""
+
+
 @cache
 def build_config(
     layout: str, workload: str, version: int = 1, *, is_moved: bool = False, is_toggled: bool = False
@@ -36,6 +46,9 @@ def build_config(
     count, quorum = LAYOUTS[layout]
     fence = '<fence><method name="1"><device name="pdu" port="{}"/></method></fence>'
     device = '<fencedevice name="pdu" agent="fence_story"/>'
+    if layout == "leases":
+        fence = '<fence><method name="1"><device name="watchdog"/></method></fence>'
+        device = '<fencedevice name="watchdog" agent="fence_watchdog" lease="1" lease_margin="auto"/>'
     if workload.endswith("no-device"):
         fence = device = ""
     web = 'requires="quorum"' if workload in (*QUORUM_WORKLOADS, DETACH_WORKLOAD) and not is_toggled else ""
@@ -86,6 +99,12 @@ def read_edits(config: Cluster) -> dict[str, bool]:
         "is_moved": MOVABLE_ADDRESS in list_resources(config, VIP),
         "is_toggled": WEB not in list_quorum_services(config),
     }
+
+
+def build_document(config: Cluster) -> str:
+    """Return a text that stands for the file of a configuration."""
+    edits = (name.removeprefix("is_") for name, is_made in read_edits(config).items() if is_made)
+    return ", ".join((f"version {config.config_version}", *edits))
 
 
 def get_group(instance: str) -> str:

@@ -30,6 +30,8 @@ def compute_fingerprint(world: ExploredWorld) -> bytes:
         world.failed_devices,
         world.vote_holder,
         world.disturbed,
+        world.acknowledged.documents,
+        world.acknowledged.decisions,
     ]
     for machine in machines:
         outdated = [record.kind for record in machine.disk_store if record not in newest]
@@ -46,11 +48,13 @@ def _summarize_machine(machine: ExploredMachine) -> list:
     return [
         (
             machine.is_powered,
+            machine.is_armed,
             machine.fault,
             machine.is_initialized,
             machine.race,
             machine.disk.config_version,
             read_edits(machine.disk),
+            read_edits(machine.known_disk),
         ),
         (machine.active, machine.truth, machine.trees, machine.overdue),
         [(type(task).__name__, getattr(task, "service", "")) for task in machine.blocked],

@@ -2,7 +2,13 @@
 
 from enum import StrEnum
 
-from tests.simulation.explorer.clusters import DB, PRIMARY, list_quorum_services, list_resources
+from tests.simulation.explorer.clusters import (
+    DB,
+    PRIMARY,
+    build_document,
+    list_quorum_services,
+    list_resources,
+)
 
 from standfast.cluster.fencing.fence_race_history import FenceRaceHistories
 from standfast.cluster.state import ClusterState
@@ -28,6 +34,7 @@ class ExploredMachine(Machine):
     def __init__(self, nodeid: NodeId, disk: Cluster) -> None:
         super().__init__(nodeid, disk)
         self.copy = f"copy:db@{self.name}"
+        self.known_disk = disk  # its configuration when it was last in a cluster with another node
         self.race = FenceRaceHistories(RaceHistory(), RaceHistory())
         self.data_id = f"data{nodeid}"
         self.log: tuple[int, ...] = (0,) if nodeid == 1 else ()  # the numbers of its database's writes
@@ -56,7 +63,9 @@ class ExploredMachine(Machine):
         self.store_error = "Read-only file system" if fault is Fault.DISK_FAILS else ""
 
     def begin(self) -> None:
+        self.documents = {self.disk: build_document(self.disk)}
         super().begin()
+        self.documents = {}  # hashing a configuration would slow down each copy of the world
         self.is_powered = True
         self.race = FenceRaceHistories(self.race.now, self.race.now)
 
@@ -70,6 +79,7 @@ class ExploredMachine(Machine):
     def lose_power(self) -> None:
         super().lose_power()
         self.is_powered = False
+        self.is_armed = False  # its watchdog resets it unless it has a lease
         self.active: set[str] = set()
         self.trees: dict[str, frozenset[str]] = {}
         self.is_initialized = False  # a new daemon then stops nothing that it has no tree for

@@ -8,6 +8,7 @@ from tests.simulation.explorer.world import ExploredWorld
 from standfast.wire.health import RemedyOperation
 
 DROPPED_UPDATE = "dropped-update"  # the warning asks the operator to repeat a change
+SECOND_INSTANCE = "second-instance"  # the warning asks the operator to accept a plan that stops one
 _VERBS = {
     RemedyOperation.CLEANUP: "cleanup",
     RemedyOperation.ENABLE: "enable",
@@ -37,5 +38,7 @@ def list_remedies(world: ExploredWorld) -> Iterator[str]:
             yield f"{_VERBS[remedy.operation]} {target.removeprefix('service:').removeprefix('node')}".strip()
     if any(problem.key.startswith(DROPPED_UPDATE) for problem in problems):
         yield "resource-move"
+    if any(problem.key.startswith(SECOND_INSTANCE) for problem in problems):
+        yield "maintenance-off-force"
     if problems or world.open_requests:
         yield "wait"

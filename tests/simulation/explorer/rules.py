@@ -3,7 +3,8 @@
 S1, S6 and the invariants of the state must also hold within a step, so the world asserts them after each event.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 
 from tests.simulation.explorer.clusters import (
     DB,
@@ -14,10 +15,11 @@ from tests.simulation.explorer.clusters import (
     list_resources,
 )
 from tests.simulation.explorer.machine import ExploredMachine, Fault
-from tests.simulation.explorer.remedies import DROPPED_UPDATE
-from tests.simulation.explorer.steps import EDITS, parse_step
+from tests.simulation.explorer.remedies import DROPPED_UPDATE, SECOND_INSTANCE
+from tests.simulation.explorer.steps import DECISIONS, EDITS, parse_step
 from tests.simulation.explorer.world import ExploredWorld
 
+from standfast.cluster.fencing.fence_lease import explain_unsafe_wait
 from standfast.cluster.maintenance.node_marks import list_active_marks
 from standfast.cluster.maintenance.withdrawal import RESTORE_REQUEST_PREFIX
 from standfast.cluster.state import ClusterState
@@ -25,10 +27,25 @@ from standfast.cluster.store.fencing_limit import find_caused_fencing
 from standfast.cluster.tests.story_machine import BROKEN
 from standfast.conf.instances import is_copy
 from standfast.services.state.record import ServiceRecord, ServiceState
+from standfast.services.work.tasks import NotifyCopy, StopService
 from standfast.wire.health import Problem, ProblemKind
 
 _INTERRUPTS_SERVICE = {"crash", "move-by-hand", "disable", "stop", "relocate", "restart", "confirm-stopped"}
-_VACATES_NODE = {"node-stop", "node-remove"}
+# The topics of warnings, besides those in remedies.py.
+_PENDING_UPDATE, _ONE_DISK, _STRANDED, _HANDOVER = "config-pending", "one-disk", "stranded", "handover"
+_STORES_CHANGE = {
+    *EDITS,
+    *DECISIONS,
+    "standby",
+    "unstandby",
+    "lock",
+    "unlock",
+    "maintenance-on",
+    "maintenance-off",
+    "node-maintenance-on",
+    "node-maintenance-off",
+}
+_VACATES_NODE = {"node-stop", "node-stop-remove", "node-remove"}
 _PROMISES_START = {"standby", "unstandby", "relocate", "restart", "resource-move"}
 
 
@@ -38,6 +55,8 @@ def list_violations(before: ExploredWorld, step: str, after: ExploredWorld) -> I
     yield from _check_overlaps(before, after)
     yield from _check_failover(before, step, after)
     yield from _check_interruptions(before, step, after)
+    yield from _check_acknowledgements(after)
+    yield from _check_floating_services(before, step, after)
     if step.split(maxsplit=1)[0] in _PROMISES_START:
         yield from _check_planned_stops(before, after)
     if step == "wait":
@@ -55,12 +74,18 @@ def is_serving(world: ExploredWorld) -> bool:
     return all(world.locate_services().values()) and (not world.database or world.database.is_writable)
 
 
-def list_lasting_causes(before: ExploredWorld, step: str, after: ExploredWorld) -> set[str]:
-    """Return the groups with a cause for an interruption on which the cluster could not act yet."""
-    return {group for group in _list_causes(before, step, after) if not _is_settled(after, group)}
+def record_expectations(before: ExploredWorld, step: str, after: ExploredWorld) -> None:
+    """Store in `after` what the rules must know of this step when they judge later ones."""
+    after.disturbed = {group for group in _list_causes(before, step, after) if not _is_settled(after, group)}
+    after.unended_freezes = _list_unended_freezes(before, step, after)
+    if step.split(maxsplit=1)[0] in EDITS:  # the operator has read the report of a loss, and has reacted
+        documents = before.acknowledged.documents
+        after.acknowledged.documents -= {
+            document for document in documents if _is_reported(before, document, DROPPED_UPDATE)
+        }
 
 
-def list_unended_freezes(before: ExploredWorld, step: str, after: ExploredWorld) -> set[str]:
+def _list_unended_freezes(before: ExploredWorld, step: str, after: ExploredWorld) -> set[str]:
     """Return the freezes by node maintenance that no state in which one was ended has contained."""
     verb, _, named = parse_step(before, step)
     if verb == "node-maintenance-on":
@@ -79,20 +104,20 @@ def _list_frozen(world: ExploredWorld) -> set[str]:
 def _list_causes(before: ExploredWorld, step: str, after: ExploredWorld) -> set[str]:
     """Return the groups of related services that this step, or an unfinished earlier one, may interrupt."""
     verb, service, named = parse_step(before, step)
-    # A node that joins can bring a configuration that was activated in the others' absence.
-    is_updated = any(
-        machine.disk != before.machines[n].disk for n, machine in after.machines.items() if machine.active
-    )
-    if is_updated or verb in ("cluster-stop", "resource-move"):
+    if verb == "cluster-stop":
         return {DB, WEB}
     groups = before.disturbed | ({get_group(service)} if verb in _INTERRUPTS_SERVICE else set())
     for name, host in before.locate_services().items():
         is_lost = host and (host.nodeid in after.inquorate or not after.machines[host.nodeid].daemon)
-        # A node that joins can bring a standby that was decided in the host's absence.
+        # A node that joins can bring a standby or a disable that was decided in the host's absence.
         state = host and after.machines[host.nodeid].state
+        is_disabled = (
+            state and _is_disabled(state.service(name)) and f"disable {_get_word(name)}" in after.path
+        )
         if (
             not host
             or is_lost
+            or is_disabled
             or (state and _is_in_standby(state, host))
             or (host is named and verb in _VACATES_NODE)
         ):
@@ -107,9 +132,20 @@ def _list_causes(before: ExploredWorld, step: str, after: ExploredWorld) -> set[
     return groups
 
 
+def _is_disabled(record: ServiceRecord) -> bool:
+    return record.state is ServiceState.DISABLED or bool(record.intent and record.intent.goal == "disable")
+
+
+def _get_word(instance: str) -> str:
+    """Return the word by which a step names the service of an instance."""
+    return instance.partition(":")[2].partition("@")[0]
+
+
 def _is_settled(world: ExploredWorld, group: str) -> bool:
     state = world.console and world.console.state
-    if not state or state.requests or state.fence.victims or _is_held(state, group):
+    if not state or state.requests or _is_held(state, group):
+        return False
+    if any(_may_run_on(state, group, victim.nodeid) for victim in state.fence.victims):
         return False
     hosts = {host for name, host in world.locate_services().items() if get_group(name) == group}
     is_moving = any(
@@ -141,8 +177,11 @@ def _check_interruptions(before: ExploredWorld, step: str, after: ExploredWorld)
 def _is_second_instance(before: ExploredWorld, nodeid: int, name: str, after: ExploredWorld) -> bool:
     """Return True if a service ran on two nodes, and the other node has kept it."""
     stopped = {machine.nodeid for machine, other in after.interruptions if other == name}
-    return name in list_quorum_services(before.machines[nodeid].disk) and any(
-        name in machine.truth for n, machine in before.machines.items() if n not in stopped
+    is_floating = f"service:{_get_word(name)}" in list_quorum_services(before.machines[nodeid].disk)
+    return (
+        is_floating
+        and not is_copy(name)
+        and any(name in machine.truth for n, machine in before.machines.items() if n not in stopped)
     )
 
 
@@ -158,22 +197,43 @@ def _check_overlaps(before: ExploredWorld, after: ExploredWorld) -> Iterator[str
         return bool(first.active & second.active)
 
     for pair in sorted(after.overlaps):
-        is_stuck = any(m.blocked or BROKEN in m.truth.values() for m in map(after.machines.get, pair))
+        is_stuck = _are_stops_stuck(*map(after.machines.get, pair))
         is_ending = overlaps(before, pair) and (is_stuck or not overlaps(after, pair))
-        if not is_ending and not is_apart(after, pair):
+        if not is_ending and not is_apart(after, pair) and not _is_overlap_shown(after, pair):
             yield f"V1: node{pair[0]} and node{pair[1]} have the same resource, although neither is lost"
+
+
+def _is_overlap_shown(world: ExploredWorld, pair: tuple[int, int]) -> bool:
+    """Return True in maintenance mode, which stops nothing, if the status names each service that both nodes run."""
+    first, second = map(world.machines.get, pair)
+    shared = [name for name, tree in first.trees.items() if tree & first.active & second.active]
+    is_shown = all(_has_warning(world, name, SECOND_INSTANCE) for name in shared)
+    return bool(shared and first.state and first.state.maintenance) and is_shown
+
+
+def _are_stops_stuck(first: ExploredMachine, second: ExploredMachine) -> bool:
+    """Return True if each resource that both nodes have belongs to a group with a failed or blocked stop."""
+    stuck, shared = set(), set()
+    for machine in (first, second):
+        stuck.update(name for name, phase in machine.truth.items() if phase == BROKEN)
+        stuck.update(task.service for task in machine.blocked if isinstance(task, StopService | NotifyCopy))
+    for resource in first.active & second.active:
+        owners = {name for m in (first, second) for name, tree in m.trees.items() if resource in tree}
+        shared.add(bool(set(map(get_group, owners)) & set(map(get_group, stuck))))
+    return all(shared)
 
 
 def _check_failover(before: ExploredWorld, step: str, after: ExploredWorld) -> Iterator[str]:
     """When a healthy cluster loses a node, each quorate partition runs the services with requires="quorum"."""
-    if step.split(maxsplit=1)[0] not in ("power-loss", "isolate") or before.problems:
+    was_healthy = before.console is not None and not before.problems
+    if step.split(maxsplit=1)[0] not in ("power-loss", "isolate") or not was_healthy:
         return
     machines = after.machines.values()
-    if any(machine.stalled_source for machine in machines):
-        return
-    awaits_device = after.failed_devices and DB not in list_quorum_services(before.console.disk)
+    awaits_receiver = _has_stalled_receiver(after)
+    awaits_device = "fence" in after.failed_devices and DB not in list_quorum_services(before.console.disk)
     if (
         after.database
+        and not awaits_receiver
         and not awaits_device
         and any(m.is_quorate for m in machines)
         and not after.database.is_writable
@@ -182,8 +242,69 @@ def _check_failover(before: ExploredWorld, step: str, after: ExploredWorld) -> I
     for machine in (machine for machine in machines if machine.is_quorate):
         active = set().union(*(other.active for other in machines if after.are_connected(machine, other)))
         for name in sorted(list_quorum_services(machine.disk)):
+            if awaits_receiver and get_group(name) == DB:
+                continue
             if not list_resources(machine.disk, name) <= active:
                 yield f"V2: {name} does not fail over without fencing"
+
+
+def _has_stalled_receiver(world: ExploredWorld) -> bool:
+    """Return True if a secondary cannot detach from its primary, which prevents a promotion without fencing."""
+    return any(machine.stalled_source for machine in world.machines.values())
+
+
+def _check_floating_services(before: ExploredWorld, step: str, after: ExploredWorld) -> Iterator[str]:
+    """A service with requires="quorum" runs in each quorate partition, whether or not the lost nodes are fenced."""
+    if any(machine.fault for machine in after.machines.values()):
+        return
+    verb = step.split(maxsplit=1)[0]
+    for machine in (machine for machine in after.machines.values() if machine.is_quorate):
+        state = machine.state
+        partition = [member.nodeid for member in state.members]
+        victims = [after.machines[victim.nodeid] for victim in state.fence.victims]
+        for name in sorted(list_quorum_services(state.config)):
+            instance = after.leader if name == DB else name
+            resource = min(list_resources(state.config, instance))
+            ran, runs = (any(resource in w.machines[n].active for n in partition) for w in (before, after))
+            if runs or _is_held(state, get_group(name)):
+                continue
+            if after.database and get_group(name) == DB and _has_stalled_receiver(after):
+                continue
+            # A service that the lost node may hold in part keeps running, unless a fault ends it after a warning.
+            is_stranded = not all(_is_released_from(victim, state, name) for victim in victims)
+            was_foretold = _has_warning(before, name, _STRANDED) and verb not in _PROMISES_START
+            if is_stranded and (not ran or was_foretold):
+                continue
+            if any(other.nodeid in partition for other in _list_candidates(after, state, name)):
+                yield f"V3: {name} requires only quorum, but does not run"
+
+
+def _check_acknowledgements(world: ExploredWorld) -> Iterator[str]:
+    """An acknowledged change is in effect, unless the operator is told otherwise."""
+    for machine in (machine for machine in world.machines.values() if machine.is_quorate):
+        state = machine.state
+        for verb, subject in world.acknowledged.list_lost_decisions(state, world.leader):
+            yield f'S4: "{verb} {subject}" was acknowledged without a warning, but is not in effect'
+        if len(state.members) < len(world.machines):
+            continue
+        for document in sorted(world.acknowledged.list_lost_documents(state)):
+            if not _is_reported(world, document, DROPPED_UPDATE, _PENDING_UPDATE):
+                yield f'S4: "{document}" was acknowledged, but is not active, and the status does not say so'
+
+
+def _is_reported(world: ExploredWorld, document: str, *topics: str) -> bool:
+    """Return True if the status says that this version of the configuration is pending, or has been dropped."""
+    version = document.partition(",")[0]
+    return any(_get_topic(problem) in topics and f"{version} " in problem.text for problem in world.problems)
+
+
+def _get_topic(problem: Problem) -> str:
+    """Return what a warning is about. The key of a node's health warning ends with its check."""
+    return problem.key.split()[-1] if problem.key.startswith("health:") else problem.key.partition(":")[0]
+
+
+def _has_warning(world: ExploredWorld, name: str, *topics: str) -> bool:
+    return any(_get_topic(problem) in topics and name in problem.subjects for problem in world.problems)
 
 
 def _check_fencings(world: ExploredWorld) -> Iterator[str]:
@@ -212,21 +333,26 @@ def _check_planned_stops(before: ExploredWorld, after: ExploredWorld) -> Iterato
 def _check_progress(world: ExploredWorld) -> Iterator[str]:
     """If the healthy nodes have quorum, they serve and finish their moves without any repair."""
     state = world.console and world.console.state
-    if not state or world.failed_devices:
+    if not state:
         return
-    # Without a device, nothing removes an impaired node, and an edit may have left a lost one another definition.
-    is_unfenced = not world.has_fence_device and bool(state.fence.victims)
-    if not world.has_fence_device and any(machine.fault for machine in world.machines.values()):
-        return
-    is_edited = any(machine.disk != state.config for machine in world.machines.values())
-    healthy = [machine for machine in world.machines.values() if machine.is_quorate and not machine.fault]
-    if 2 * len(healthy) < len(world.machines) or (world.console not in healthy and state.fence.victims):
+    can_fence = world.has_fence_device and not world.failed_devices
+    if not can_fence and any(machine.fault for machine in world.machines.values()):
+        return  # nothing removes an impaired node
+    unfenced = [
+        world.machines[victim.nodeid]
+        for victim in state.fence.victims
+        if not can_fence or (world.leases and explain_unsafe_wait(state, victim.nodeid))
+    ]
+    reachable = (
+        machine for machine in world.machines.values() if world.are_connected(machine, world.console)
+    )
+    if 2 * sum(machine.is_quorate and not machine.fault for machine in reachable) < len(world.machines):
         return
     for name, host in world.locate_services().items():
         group = get_group(name)
         if _is_held(state, group) or not _list_candidates(world, state, name):
             continue
-        if is_unfenced and (is_edited or name not in list_quorum_services(state.config)):
+        if any(_awaits_fencing(victim, state, name) for victim in unfenced):
             continue
         if any(find_caused_fencing(state, record.name) for record in _list_records(state, group)):
             continue
@@ -236,6 +362,23 @@ def _check_progress(world: ExploredWorld) -> Iterator[str]:
             yield f"L1: {name} stays stopped although a healthy node could run it"
         elif not _accepts_services(state, host) or state.service(name).intent:
             yield f"L3: {name} does not leave {host.name} although a healthy node could run it"
+
+
+def _awaits_fencing(victim: ExploredMachine, state: ClusterState, instance: str) -> bool:
+    """Return True if a lost node may have a protected resource of the service's group, now or from before an edit."""
+    is_involved = victim.known_disk != state.config or _may_run_on(state, get_group(instance), victim.nodeid)
+    return is_involved and not _is_released_from(victim, state, instance)
+
+
+def _is_released_from(victim: ExploredMachine, state: ClusterState, instance: str) -> bool:
+    """Return True if a service requires only quorum, and has nothing that the lost node protects or was known to."""
+    name = f"service:{_get_word(instance)}"
+    for config in (victim.disk, victim.known_disk):
+        protected = [other for other in SERVICES if other not in list_quorum_services(config)]
+        resources = set().union(*(list_resources(config, other) for other in protected))
+        if name in protected or resources & list_resources(state.config, name):
+            return False
+    return name in list_quorum_services(state.config)
 
 
 def _awaits_ordinary_stop(world: ExploredWorld, state: ClusterState, group: str) -> bool:
@@ -269,6 +412,10 @@ def _list_records(state: ClusterState, group: str) -> list[ServiceRecord]:
     return [record for record in state.services if get_group(record.name) == group]
 
 
+def _may_run_on(state: ClusterState, group: str, nodeid: int) -> bool:
+    return any(nodeid in record.may_run_on for record in _list_records(state, group))
+
+
 def _is_held(state: ClusterState, group: str) -> bool:
     """Return True if the group waits for an operator: by an operator's decision, or after a failed stop."""
     return bool(state.maintenance or state.halt or state.locked) or any(
@@ -294,19 +441,15 @@ def _accepts_services(state: ClusterState, machine: ExploredMachine) -> bool:
     )
 
 
-def _has_maintenance_freeze(world: ExploredWorld, state: ClusterState) -> bool:
-    """Return True while a node is in maintenance, or its end has not reached the freezes yet or never knew them."""
-    if _list_frozen(world) <= world.unended_freezes:
-        return True
-    return bool(list_active_marks(state)) or any(
-        request.id.startswith(RESTORE_REQUEST_PREFIX) for request in state.requests
-    )
+def _has_maintenance_freeze(world: ExploredWorld, state: ClusterState, name: str) -> bool:
+    """Return True if node maintenance has frozen a service, and its end has not reached it yet or never knew it."""
+    frozen = {instance for instance in _list_frozen(world) if _get_word(instance) == _get_word(name)}
+    is_ending = any(request.id.startswith(RESTORE_REQUEST_PREFIX) for request in state.requests)
+    return bool(frozen) and (frozen <= world.unended_freezes or bool(list_active_marks(state)) or is_ending)
 
 
 def _has_cause(world: ExploredWorld, problem: Problem) -> bool:
     """Return True if something in the world, or an earlier step, accounts for a problem of this kind."""
-    if problem.key.startswith(DROPPED_UPDATE):  # both sides of a partition must have made one
-        return sum(step.split()[0] in EDITS for step in world.path) > 1 and "reconnect" in world.path
     machines, state = world.machines.values(), world.console.state
     verbs = {step.split()[0] for step in world.path}
     absent = {m.name for m in machines if not m.daemon or not world.are_connected(m, world.console)}
@@ -318,19 +461,30 @@ def _has_cause(world: ExploredWorld, problem: Problem) -> bool:
         absent or has_fault or not is_serving(world) or not state or state.drained or _is_held(state, DB)
     )
     is_on_probation = state and any(record.early_exits for record in state.services)
+
+    def holds_for_subjects(condition: Callable[[str], object]) -> bool:
+        return bool(problem.subjects) and all(map(condition, problem.subjects))
+
+    def was_named_by(verb: str, subject: str) -> bool:
+        return f"{verb} {_get_word(subject) or subject.removeprefix('node')}" in world.path
+
+    def is_frozen(name: str) -> bool:
+        return was_named_by("freeze", name) or bool(state and _has_maintenance_freeze(world, state, name))
+
+    are_absent = holds_for_subjects(absent.__contains__)
     causes = {
         ProblemKind.NO_QUORUM: absent,
-        ProblemKind.QUORUM_AT_RISK: absent or world.failed_devices,
-        ProblemKind.NODE_OFFLINE: absent.issuperset(problem.subjects),
-        ProblemKind.NODE_LOST: absent.issuperset(problem.subjects),
-        ProblemKind.FENCING_FAILED: absent.issuperset(problem.subjects),
+        ProblemKind.QUORUM_AT_RISK: absent or "quorum" in world.failed_devices,
+        ProblemKind.NODE_OFFLINE: are_absent,
+        ProblemKind.NODE_LOST: are_absent,
+        ProblemKind.FENCING_FAILED: are_absent,
         ProblemKind.MAINTENANCE: "maintenance-on" in verbs,
         ProblemKind.FULL_STOP: "cluster-stop" in verbs,
         ProblemKind.SERVICES_LOCKED: "lock" in verbs,
-        ProblemKind.NODE_STANDBY: "standby" in verbs,
-        ProblemKind.NODE_MAINTENANCE: "node-maintenance-on" in verbs,
-        ProblemKind.SERVICE_FROZEN: "freeze" in verbs or (state and _has_maintenance_freeze(world, state)),
-        ProblemKind.SERVICE_DISABLED: "disable" in verbs,
+        ProblemKind.NODE_STANDBY: holds_for_subjects(partial(was_named_by, "standby")),
+        ProblemKind.NODE_MAINTENANCE: holds_for_subjects(partial(was_named_by, "node-maintenance-on")),
+        ProblemKind.SERVICE_FROZEN: holds_for_subjects(is_frozen),
+        ProblemKind.SERVICE_DISABLED: holds_for_subjects(partial(was_named_by, "disable")),
         ProblemKind.SERVICE_FAILED: Fault.STOPS_FAIL in verbs,
         ProblemKind.SERVICE_UNSTABLE: has_failed,
         ProblemKind.SERVICE_STOPPED: is_degraded,
@@ -338,6 +492,18 @@ def _has_cause(world: ExploredWorld, problem: Problem) -> bool:
         ProblemKind.SERVICE_RECOVERING: is_degraded or (has_failed and is_on_probation),
         ProblemKind.SERVICE_DEGRADED: is_degraded,
         ProblemKind.REPLICATION: is_degraded,
-        ProblemKind.WARNING: has_fault or has_failed or ("resource-move" in verbs and world.disturbed),
+        ProblemKind.OVERRIDE: absent and verbs & {"node-stop-remove", "expect-one-vote"},
+        ProblemKind.WARNING: has_fault or has_failed,
     }
-    return bool(causes.get(problem.kind))
+    edit_count = sum(step.split()[0] in EDITS for step in world.path)
+    has_lost_edit = state and world.acknowledged.list_lost_documents(state)
+    warning_causes = {
+        # A merge cannot tell whether one side's edits include those of the other.
+        DROPPED_UPDATE: has_lost_edit or (edit_count > 1 and "reconnect" in verbs),
+        _PENDING_UPDATE: has_lost_edit,
+        _ONE_DISK: len(machines) == 2 and absent and verbs & _STORES_CHANGE,
+        _STRANDED: edit_count and absent,
+        _HANDOVER: "resource-move" in verbs and (is_degraded or _is_held(state, WEB)),
+        SECOND_INSTANCE: state and state.maintenance and "reconnect" in verbs,
+    }
+    return bool(warning_causes.get(_get_topic(problem), causes.get(problem.kind)))

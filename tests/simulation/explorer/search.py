@@ -6,22 +6,26 @@ from collections.abc import Iterator
 from msgspec import Struct
 from tests.simulation.explorer.fingerprint import compute_fingerprint
 from tests.simulation.explorer.remedies import list_remedies
-from tests.simulation.explorer.rules import list_lasting_causes, list_unended_freezes, list_violations
+from tests.simulation.explorer.rules import list_violations, record_expectations
 from tests.simulation.explorer.steps import list_steps, perform_step
 from tests.simulation.explorer.world import ExploredWorld
 
 THEMES = {
     "partitions": "standby unstandby node-stop node-start isolate reconnect power-loss",
     "freezes": "freeze unfreeze move-by-hand resource-move node-stop node-start",
-    "maintenance": "maintenance-on maintenance-off node-maintenance-on node-maintenance-off move-by-hand "
-    "power-loss node-start",
+    "maintenance": "node-maintenance-on node-maintenance-off move-by-hand power-loss node-start",
     "full-stops": "cluster-stop cluster-start stops-fail repair power-loss daemon-restart confirm-stopped",
     "impairments": "cannot-fork disk-fails repair standby node-stop crash wait",
     "requires": "toggle-requires resource-move isolate reconnect power-loss node-start fence-device-fails",
     "detach": "daemon-dies receiver-stalls repair isolate reconnect power-loss node-start",
+    "lone-node": "resource-move restart disable power-loss node-start",
+    "fencing": "fence isolate reconnect move-by-hand daemon-restart",
+    "votes": "node-stop-remove expect-one-vote fence-confirm power-loss isolate reconnect cluster-start",
     "all": "",
 }
 """The verbs that each theme combines. Fewer verbs allow a deeper search."""
+COMMON_VERBS = ("maintenance-on", "maintenance-off")
+"""The verbs of every theme. Maintenance mode suspends so much that it interacts with each of them."""
 
 REMEDIES_MAX = 30
 
@@ -40,8 +44,7 @@ def take_step(before: ExploredWorld, step: str) -> tuple[ExploredWorld, Violatio
     after.path += (step,)
     try:
         perform_step(after, step)
-        after.disturbed = list_lasting_causes(before, step, after)
-        after.unended_freezes = list_unended_freezes(before, step, after)
+        record_expectations(before, step, after)
         text = next(list_violations(before, step, after), None)
     except AssertionError as error:
         text = str(error) if re.match(r"[A-Z]\d+: ", str(error)) else f"BUG: {error!r}"
@@ -96,7 +99,7 @@ class Search:
     def _expand_level(self, worlds: list[ExploredWorld]) -> Iterator[tuple[ExploredWorld, Violation | None]]:
         for world in worlds:
             for step in list_steps(world):
-                if not self._verbs or step.split()[0] in self._verbs:
+                if not self._verbs or step.split()[0] in (*self._verbs, *COMMON_VERBS):
                     yield self._take_step(world, step)
 
     def _take_step(self, world: ExploredWorld, step: str) -> tuple[ExploredWorld, Violation | None]:

@@ -10,6 +10,7 @@ from tests.simulation.explorer.clusters import (
     SERVICES,
     WEB,
     build_config,
+    build_document,
     list_resources,
     read_edits,
 )
@@ -31,7 +32,8 @@ from standfast.wire.reasons import ReasonCode
 TIMEOUT_MS = 125_000  # longer than an agent call is retried, and than two retries of a failed start
 TIMEOUTS_MAX = 3  # that expire one after another during a `wait`
 EDITS = {"resource-move": "is_moved", "toggle-requires": "is_toggled"}
-_DECISIONS = ("enable", "disable", "freeze", "unfreeze")
+LOWERED_VOTES = "override:lowered-votes"  # the key of the problem that repeats the operator's promise
+DECISIONS = ("enable", "disable", "freeze", "unfreeze")
 
 
 def list_steps(world: ExploredWorld) -> Iterator[str]:
@@ -40,16 +42,17 @@ def list_steps(world: ExploredWorld) -> Iterator[str]:
     yield from list_repairs(world)
     yield from _list_faults(world)
     stopped = [n for n, machine in world.machines.items() if not machine.daemon and not machine.fault]
-    yield from (f"node-start {nodeid}" for nodeid in stopped)
+    kept_off = {nodeid for nodeid in stopped if _would_break_promise(world, world.machines[nodeid])}
+    yield from (f"node-start {nodeid}" for nodeid in stopped if nodeid not in kept_off)
     console = world.console
-    if len(stopped) > 1 or (console and console.state and console.state.halt):
+    if not kept_off and (len(stopped) > 1 or (console and console.state and console.state.halt)):
         yield "cluster-start"
     if console and console.is_quorate:
         yield from _list_cluster_commands(console.state)
         yield from _list_edits(world, console.state)
         yield from _list_node_commands(world, console.state)
         yield from _list_service_commands(world, console.state)
-    elif console and world.layout == "three" and sum(m.is_powered for m in world.machines.values()) == 1:
+    elif console and len(world.machines) == 3 and sum(m.is_powered for m in world.machines.values()) == 1:
         yield "expect-one-vote"
 
 
@@ -86,12 +89,27 @@ def perform_step(world: ExploredWorld, step: str) -> None:
     world.finish_step()
 
 
+def _would_break_promise(world: ExploredWorld, stopped: ExploredMachine) -> bool:
+    """Return True if, after `quorum expect`, the status of a node that this one cannot reach says to keep it off.
+
+    A power device would switch that node off, so only leases depend on the promise.
+    """
+    if not world.leases or "expect-one-vote" not in world.path:
+        return False
+    unreachable = (m for m in world.machines.values() if m.daemon and not world.are_connected(m, stopped))
+    return any(
+        problem.key == LOWERED_VOTES and stopped.name in problem.subjects
+        for machine in unreachable
+        for problem in world.list_problems(machine)
+    )
+
+
 def _list_faults(world: ExploredWorld) -> Iterator[str]:
     has_fault = any(machine.fault for machine in world.machines.values())
     for nodeid, machine in world.machines.items():
         if machine.is_powered:
             yield f"power-loss {nodeid}"
-        if not world.network.sides and (nodeid == 1 or world.layout == "three"):
+        if not world.network.sides and (nodeid == 1 or len(world.machines) == 3):
             yield f"isolate {nodeid}"
         if machine.daemon and not machine.fault:
             yield f"daemon-restart {nodeid}"
@@ -102,7 +120,7 @@ def _list_faults(world: ExploredWorld) -> Iterator[str]:
         if machine.daemon and not has_fault:
             yield from (f"{fault} {nodeid}" for fault in Fault)
     if not world.failed_devices:
-        if world.has_fence_device:
+        if world.has_fence_device and not world.leases:
             yield "fence-device-fails"
         if world.layout == "qdevice":
             yield "quorum-device-fails"
@@ -141,6 +159,8 @@ def _list_node_commands(world: ExploredWorld, state: requests.ClusterState) -> I
             yield f"fence-confirm {nodeid}"
         if machine.is_quorate:
             yield f"node-stop {nodeid}"
+        if machine.is_quorate and len(world.machines) == 3:
+            yield f"node-stop-remove {nodeid}"
         if machine.daemon and machine is not world.console:
             yield from (f"{verb} {nodeid}" for verb in ("fence", "kill"))
         if machine.daemon and nodeid == 3:
@@ -186,7 +206,7 @@ def _act_on_service(world: ExploredWorld, verb: str, service: str, machine: Expl
             operation=Operation(verb),
             service=service,
             target=machine and machine.nodeid,
-            permanent=verb in _DECISIONS,
+            permanent=verb in DECISIONS,
         )
 
 
@@ -210,8 +230,8 @@ def _act_on_node(world: ExploredWorld, verb: str, machine: ExploredMachine) -> N
             machine.set_fault(None)
         case "node-start":
             _start_node(world, machine)
-        case "node-stop":
-            world.submit(requests.LeaveRequest, machine)
+        case "node-stop" | "node-stop-remove":
+            world.submit(requests.LeaveRequest, machine, remove=verb.endswith("-remove"))
         case "standby" | "unstandby":
             world.submit(requests.DrainRequest, nodeid=nodeid, drained=verb == "standby")
         case "node-maintenance-on" | "node-maintenance-off":
@@ -256,6 +276,8 @@ def _act_on_cluster(world: ExploredWorld, verb: str) -> None:
                 _start_node(world, machine)
         case "maintenance-on" | "maintenance-off":
             world.submit(requests.MaintenanceRequest, action=MaintenanceAction(verb.partition("-")[2]))
+        case "maintenance-off-force":
+            world.submit(requests.MaintenanceRequest, action=MaintenanceAction.OFF, force=True)
         case "lock" | "unlock":
             world.submit(requests.LockRequest, locked=verb == "lock")
         case "fence-check":
@@ -270,7 +292,7 @@ def _edit_config(world: ExploredWorld, edit: str, machine: ExploredMachine) -> N
     edits, version = read_edits(machine.state.config), machine.state.config.config_version + 1
     edits[edit] = not edits[edit]
     config = build_config(world.layout, world.workload, version, **edits)
-    world.submit(requests.ConfigRequest, machine, document=f"version {version} {edits}", cluster=config)
+    world.submit(requests.ConfigRequest, machine, document=build_document(config), cluster=config)
 
 
 def _start_node(world: ExploredWorld, machine: ExploredMachine) -> None:
@@ -298,6 +320,6 @@ def _fence_on_request(world: ExploredWorld, victim: ExploredMachine) -> None:
     }
     intent = world.submit(requests.FenceIntentRequest, asker=console.daemon.session.me.incarnation, **fields)
     if intent in world.outcomes and world.outcomes[intent].code is Code.SUCCESS:
-        if world.can_fence(console):
-            world.take_power(victim)
-        world.submit(requests.FencedRequest, console, failed=victim.is_powered, **fields)
+        failure = world.run_fence_device(console, victim)
+        if console.state:  # its own lease may have expired during the wait
+            world.submit(requests.FencedRequest, console, failed=bool(failure), **fields)

@@ -40,6 +40,9 @@ SEARCHES = [
     "two leader-no-device requires 3",
     "three mixed requires 2",
     "three quorum-replicated-no-device detach 2",
+    "two mixed-no-device lone-node 3",
+    "leases follower fencing 3",
+    "leases follower votes 2",
 ]
 LONG_SEARCHES = [
     *(f"two follower {theme} 6" for theme in ("partitions", "freezes", "maintenance", "full-stops")),
@@ -53,6 +56,10 @@ LONG_SEARCHES = [
     "three quorum-replicated-no-device detach 3",
     "two quorum-no-device all 2",
     "qdevice mixed-no-device requires 4",
+    "two quorum-no-device requires 5",
+    *(f"two {workload}-no-device lone-node 4" for workload in ("mixed", "quorum")),
+    *(f"leases follower {theme} 4" for theme in ("fencing", "votes", "freezes")),
+    "leases replicated fencing 3",
 ]
 REGRESSIONS = [
     ("two", "follower", "crash db; crash db"),
@@ -65,6 +72,12 @@ REGRESSIONS = [
     ("three", "follower", "disk-fails 1; node-stop 2; node-stop 1"),
     ("two", "quorum-no-device", "isolate 1; resource-move; resource-move; resource-move 2"),
     ("two", "quorum-no-device", "isolate 1; stops-fail 2; reconnect"),
+    ("two", "quorum-no-device", "isolate 1; maintenance-on; resource-move 2; reconnect"),
+    ("three", "follower", "cluster-stop; fence-device-fails; power-loss 1"),
+    ("two", "quorum-no-device", "power-loss 1; disable db; power-loss 2; node-start 1"),
+    ("two", "mixed-no-device", "resource-move; power-loss 1; resource-move; restart web"),
+    ("leases", "follower", "power-loss 1; node-stop-remove 2; isolate 3; cluster-start"),
+    ("leases", "follower", "node-stop-remove 1; node-stop-remove 2; isolate 3; cluster-start"),
 ]
 LONG = [pytest.mark.long, pytest.mark.timeout(3600)]
 
@@ -96,7 +109,11 @@ def test_sequence_that_exposed_a_bug_violates_no_rule(layout, workload, steps):
     assert main(["--layout", layout, "--workload", workload, "--replay", steps]) == 0
 
 
-@pytest.mark.parametrize("breakage", BREAKAGES, ids=lambda breakage: breakage["name"])
+@pytest.mark.parametrize(
+    "breakage",
+    [pytest.param(breakage, marks=LONG if breakage.get("is_long") else ()) for breakage in BREAKAGES],
+    ids=lambda breakage: breakage["name"],
+)
 def test_search_finds_the_breakage_and_prints_its_replay(breakage):
     with broken_tree(convert(breakage, Breakage)) as tree:
         found = run_on_tree(tree, build_arguments(*breakage["search"]))
@@ -152,6 +169,27 @@ def test_lost_quorum_names_the_reachable_nodes_without_a_daemon():
         world = take_step(world, step)[0]
     (problem,) = world.problems
     assert (problem.cause, problem.remedy.node) == ("the daemon is not running on node2, node3", "node2")
+
+
+def test_absent_nodes_are_kept_off_only_while_the_status_says_so():
+    def list_starts(*path):
+        world = ExploredWorld("leases", "follower")
+        for step in path:
+            world = take_step(world, step)[0]
+        return [step for step in list_steps(world) if step.startswith(("node-start", "cluster-start"))]
+
+    outage, starts = ("power-loss 1", "power-loss 2"), ["node-start 1", "node-start 2", "cluster-start"]
+    assert list_starts(*outage, "expect-one-vote", "isolate 3") == []
+    assert list_starts(*outage, "expect-one-vote") == starts
+    assert list_starts(*outage, "isolate 3") == starts
+    assert list_starts("node-stop-remove 1", "node-stop-remove 2", "isolate 3") == starts
+
+
+def test_idle_node_without_a_lease_resets_only_in_maintenance_mode():
+    healthy = ExploredWorld("leases", "follower")
+    in_maintenance = take_step(healthy, "maintenance-on")[0]
+    assert take_step(healthy, "isolate 3")[0].machines[3].is_powered
+    assert not take_step(in_maintenance, "isolate 3")[0].machines[3].is_powered
 
 
 def test_lowered_expected_votes_do_not_let_an_isolated_primary_resume():

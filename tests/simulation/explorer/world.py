@@ -1,20 +1,25 @@
 """The story world, with the parts that stories operate by hand running by themselves: monitors, fencing and disks."""
 
 from collections import deque
+from functools import partial
 from itertools import combinations
 from types import MethodType
 
+from tests.simulation.explorer.acknowledgements import Acknowledgements
 from tests.simulation.explorer.agents import ResourceAgents
 from tests.simulation.explorer.clusters import DB, PRIMARY, VIP, WEB, WORKLOADS, build_config, list_resources
 from tests.simulation.explorer.database import Database
+from tests.simulation.explorer.leases import Leases
 from tests.simulation.explorer.machine import ExploredMachine, Fault
 
+from standfast.cluster.explanation.lone_node_status import describe_pending_offer
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.fencing import fence_race_history as history
 from standfast.cluster.fencing.fence_deferral import find_fence_deferral
+from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.maintenance.local_mode import can_detach
-from standfast.cluster.participant_effects import Leave, TerminateNode
+from standfast.cluster.participant_effects import ExitAfterRejection, Leave, TerminateNode
 from standfast.cluster.participant_events import (
     AttributeSubmitted,
     FenceAttemptEnded,
@@ -22,6 +27,8 @@ from standfast.cluster.participant_events import (
     QuorumReported,
     RequestSubmitted,
 )
+from standfast.cluster.state import ClusterState, DrainRequest, OperatorRequest
+from standfast.cluster.store.lone_updates import get_lone_decision_record
 from standfast.cluster.tests.story_machine import Clock
 from standfast.cluster.tests.story_network import Line, StoryNetwork
 from standfast.cluster.tests.story_world import StoryWorld
@@ -29,9 +36,11 @@ from standfast.engine.votequorum_info import VoteCount
 from standfast.fencing.two_node_race import Connectivity, RaceAction, RaceDecision, decide_fence_race
 from standfast.membership.view import DepartureReason
 from standfast.node.control.local_status import add_quorum_device_votes
+from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.control.protocol import Status
 from standfast.wire.health import Check, OverdueAction, Problem, ProblemKind, WarningFields
+from standfast.wire.operations import Operation
 from standfast.wire.replica_agent import ReplicaOrder
 
 ROUNDS_MAX = 200  # of monitors, reports and fencing at one instant
@@ -51,13 +60,15 @@ class ExploredWorld(StoryWorld):
         }
         self.agents = ResourceAgents(self)
         self.database = Database(self) if "replicated" in workload else None
+        self.leases = Leases(self) if layout == "leases" else None
+        self.acknowledged = Acknowledgements()
         self.leader = PRIMARY if self.database or WORKLOADS.get(workload) else DB
         self.has_fence_device = bool(self.cluster.nodes[0].methods)
         self.fencing_by_hand = True
         self.failed_devices: set[str] = set()  # "fence", "quorum"
         self.vote_holder = 1  # the quorum device votes for the partition of this node
         self.asked = 0
-        self.unended_freezes: set[str] = set()  # see rules.list_unended_freezes
+        self.unended_freezes: set[str] = set()  # see rules.record_expectations
         self.problems: list[Problem] = []  # in the status after the last step
         self.path: tuple[str, ...] = ()
         self.disturbed: set[str] = set()  # the groups of services that have a cause for an interruption
@@ -85,6 +96,9 @@ class ExploredWorld(StoryWorld):
         """Let the cluster react, and let short timers expire."""
         self.settle()
         self.let_pass(STEP_MS)
+        while self.leases and self.leases.expire():
+            self.settle()
+            self.let_pass(STEP_MS)
         states = filter(None, (machine.state for machine in self.machines.values()))
         if any(not victim.attempts for state in states for victim in state.fence.victims):
             self.let_pass(self.cluster.fence_daemon.post_join_delay_s * 1000)
@@ -94,7 +108,10 @@ class ExploredWorld(StoryWorld):
             if not self.database.is_writable:  # the first write has exposed any lost secondary
                 self.database.write()
                 self.settle()
-        self.problems = self._list_problems()
+        for machine in self.machines.values():
+            if machine.state and len(machine.state.members) > 1:
+                machine.known_disk = machine.disk
+        self.problems = self.list_problems(self.console) if self.console else []
 
     @property
     def console(self) -> ExploredMachine | None:
@@ -107,37 +124,39 @@ class ExploredWorld(StoryWorld):
         machine = machine or self.console
         self.asked += 1
         request = kind(id=f"r{self.asked}", asked_by=machine.nodeid, **fields)
+        if _is_refused_by_command(machine.state, request):
+            self._say(f"the command refuses {request.id}, because a service could not start again")
+            return request.id
         self.requests.append(request)
         self.open_requests[request.id] = machine.nodeid
+        self.acknowledged.record_request(request, machine.state)
         self.feed(machine, RequestSubmitted(request))
         self.settle()
         return request.id
 
-    def _list_problems(self) -> list[Problem]:
-        """Return the problems that the status shows on the console. Nothing here checks fence devices."""
-        if self.console is None:
-            return []
+    def list_problems(self, machine: ExploredMachine) -> list[Problem]:
+        """Return the problems that the status shows on a machine. Nothing here checks fence devices."""
         status = build_cluster_status(
-            self.console.daemon,
+            machine.daemon,
             1_000_000 + self.now_ms // 1000,
             addresses={},
             clients=0,
-            add_local_facts=self._add_device_vote,
+            add_local_facts=partial(self._add_device_vote, machine),
         )
         lasting = {ProblemKind.FENCE_DEVICE_UNTESTED}
-        services = (service for machine in self.machines.values() for service in machine.disk.rm.services)
+        services = (service for other in self.machines.values() for service in other.disk.rm.services)
         if not self.has_fence_device and any(service.requires_fencing for service in services):
             lasting.add(ProblemKind.FENCE_DEVICE_MISSING)
         return [problem for problem in status.problems if problem.kind not in lasting]
 
-    def _add_device_vote(self, status: Status) -> Status:
+    def _add_device_vote(self, machine: ExploredMachine, status: Status) -> Status:
         if self.layout != "qdevice":
             return status
-        vote = int(self._has_device_vote(self.console))
+        vote = int(self._has_device_vote(machine))
         count = VoteCount(
             quorate=status.quorate,
             quorum=2,
-            total_votes=self.console.ballot.total + vote,
+            total_votes=machine.ballot.total + vote,
             expected_votes=3,
             device_votes=vote,
             device_votes_max=1,
@@ -192,6 +211,8 @@ class ExploredWorld(StoryWorld):
             machine.waiting.append(HealthChecked(remarks=remarks))
         if machine.has_device_vote is not None and machine.has_device_vote != self._has_device_vote(machine):
             machine.waiting.append(self._build_quorum_report(machine, daemon.session.view))
+        if self.leases:
+            self.leases.arm_watchdog(machine)
         if machine.fault is not Fault.CANNOT_FORK:
             self.agents.resume_blocked(machine)
             self.agents.monitor(machine)
@@ -230,15 +251,28 @@ class ExploredWorld(StoryWorld):
                 FenceAttemptEnded(attempt, fenced=False, text=text, deferral=decision.deferral)
             )
         else:
-            if fenced := self.can_fence(machine):
-                self.fencings.append(tuple(_copy_mutable([machine, self.machines[attempt[0]]], {})))
+            snapshots = tuple(_copy_mutable([machine, self.machines[attempt[0]]], {}))
+            failure = self.run_fence_device(machine, self.machines[attempt[0]])
+            if not failure:
+                self.fencings.append(snapshots)
             if self.layout == "two" and machine.state.fence.victim(attempt[0]).incarnation is None:
                 machine.race = history.record_startup_fence_attempt(machine.race)
-            self.attempt_ends(machine, attempt, fenced=fenced)
+            if attempt in machine.attempts:  # its own lease may have expired during the wait
+                machine.attempts.remove(attempt)
+                machine.waiting.append(FenceAttemptEnded(attempt, not failure, failure or "fenced"))
         self.drain(machine)
         return True
 
-    def can_fence(self, machine: ExploredMachine) -> bool:
+    def run_fence_device(self, fencer: ExploredMachine, victim: ExploredMachine) -> str:
+        """Switch the victim off, or wait for the end of its lease. Return why that has failed, or ""."""
+        if not self._can_fence(fencer):
+            return "the switch does not answer"
+        if self.leases:
+            return self.leases.wait_for(fencer, victim)
+        self.take_power(victim)
+        return ""
+
+    def _can_fence(self, machine: ExploredMachine) -> bool:
         return (
             self.has_fence_device
             and "fence" not in self.failed_devices
@@ -248,7 +282,7 @@ class ExploredWorld(StoryWorld):
     def _decide_race(self, machine: ExploredMachine) -> RaceDecision:
         """Apply the daemon's race policy. The client network works, so a peer answers there if it has power."""
         state, peer = machine.state, self.machines[machine.attempts[0][0]]
-        is_off = not peer.is_powered and self.can_fence(machine)
+        is_off = not peer.is_powered and self._can_fence(machine)
         if deferral := find_fence_deferral(
             state, machine.nodeid, peer.nodeid, machine.race.now, is_off=is_off
         ):
@@ -266,6 +300,8 @@ class ExploredWorld(StoryWorld):
         )
 
     def _act(self, machine: ExploredMachine, effect) -> None:
+        if self.leases and isinstance(effect, Leave | TerminateNode | ExitAfterRejection):
+            self.leases.close_watchdog(machine, effect)
         if isinstance(effect, Leave):
             machine.race = history.record_clean_shutdown(machine.race, machine.state)
             machine.is_initialized = False
@@ -280,6 +316,10 @@ class ExploredWorld(StoryWorld):
 
     def _answered(self, machine: ExploredMachine, effect) -> None:
         self.outcomes[effect.outcome.request] = effect.outcome
+        is_lone = machine.state and get_lone_decision_record(machine.state, machine.nodeid).value
+        self.acknowledged.record_outcome(
+            effect.outcome, has_warning=bool(is_lone) or effect.outcome.not_durable
+        )
         super()._answered(machine, effect)
 
     def _noted(self, nodeid: int, note) -> None:
@@ -299,7 +339,25 @@ class ExploredWorld(StoryWorld):
                 self.overlaps.add((pair[0].nodeid, pair[1].nodeid))
 
 
+def _is_refused_by_command(state: ClusterState | None, request: OperatorRequest) -> bool:
+    """Return True if the plan of a restart, move or standby stops a service that then has to wait for a fencing."""
+    is_move = isinstance(request, ServiceRequest) and request.operation in (
+        Operation.RESTART,
+        Operation.RELOCATE,
+    )
+    if state is None or not state.fence.victims or not (is_move or isinstance(request, DrainRequest)):
+        return False
+    return any(move.obstacle and move.target is None for move in forecast_moves(state, request).moves)
+
+
 def _list_warnings(machine: ExploredMachine) -> tuple[Remark, ...]:
+    """Return the results of a daemon's health checks."""
+    offer = describe_pending_offer(machine.daemon)
+    pending = (Remark("", offer.text, Check.CONFIG_PENDING.value, offer),) if offer else ()
+    return (*_list_fault_warnings(machine), *pending)
+
+
+def _list_fault_warnings(machine: ExploredMachine) -> tuple[Remark, ...]:
     if machine.fault not in _CHECKS:
         return ()
     fields = WarningFields(machine.fault.value, "repair it")
@@ -309,7 +367,17 @@ def _list_warnings(machine: ExploredMachine) -> tuple[Remark, ...]:
     return (Remark("", fields.text, _CHECKS[machine.fault].value, fields), *overdue)
 
 
-_OBJECTS = {ExploredWorld, ExploredMachine, ResourceAgents, Database, StoryNetwork, Line, Clock}
+_OBJECTS = {
+    ExploredWorld,
+    ExploredMachine,
+    ResourceAgents,
+    Database,
+    Leases,
+    Acknowledgements,
+    StoryNetwork,
+    Line,
+    Clock,
+}
 _MUTABLE = {*_OBJECTS, dict, list, set, deque, MethodType}
 
 
