@@ -395,6 +395,15 @@ def outnumbered_node(outnumbered):
     return History().add(steps.DaemonRejected, 1, "another cluster", outnumbered)
 
 
+@exemption("N1", inside=[3], outside=[2])
+def omitted_node(nodeid):
+    return (
+        History()
+        .add(steps.PolicyActivated, History(nodes=2).config)
+        .add(steps.DaemonRejected, nodeid, "unknown")
+    )
+
+
 HALTING = str(ReasonCode.JOIN_WHILE_HALTING())
 
 

@@ -27,6 +27,7 @@ def check_only_foreign_nodes_refused(history: Sequence[Step]) -> verdict.Verdict
     No node may join while the members leave at the end of a full stop.
     """
     claims: dict[NodeId, steps.ClaimedIdentity] = {}
+    omitted: set[NodeId] = set()  # by the active configuration
     is_stop_requested = False
     for step in history:
         match step:
@@ -34,6 +35,10 @@ def check_only_foreign_nodes_refused(history: Sequence[Step]) -> verdict.Verdict
                 claims[step.nodeid] = step.claim
             case steps.OperatorRequestSent(operation="full stop"):
                 is_stop_requested = True
+            case steps.PolicyActivated():
+                omitted = claims.keys() - {node.nodeid for node in step.config.nodes}
+            case steps.DaemonRejected() if step.nodeid in omitted:
+                pass
             case steps.BecameIdle():
                 is_stop_requested = False
             case steps.DaemonRejected() if is_stop_requested and step.text == str(
