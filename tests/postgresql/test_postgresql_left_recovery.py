@@ -137,6 +137,7 @@ def test_manual_promotion_and_a_former_primary_are_accepted(pair: list[Copy]) ->
 def test_secondary_that_has_stayed_in_recovery_is_accepted(pair: list[Copy]) -> None:
     a, b = pair
     b.call("stop")
+    run_as_postgres("chown", "-R", "postgres", b.data)
     control_server(b, "start")
     control_server(b, "stop")
     b.call("start")

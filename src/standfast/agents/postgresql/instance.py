@@ -62,14 +62,24 @@ class ArchiveProgress(Struct, frozen=True):
     pending: tuple[str, ...] = ()
 
 
+class FileTimes(Struct, frozen=True):
+    """Times in nanoseconds that reveal manual work in a data directory. They are 0 for a missing file."""
+
+    signal_written: int = 0  # the modification time of standby.signal
+    signal_changed: int = 0  # its change time, which also advances with a rename
+    version_changed: int = (
+        0  # the change time of PG_VERSION, which advances only with a command such as chown -R
+    )
+    started: int = 0  # the modification time of postmaster.opts
+
+
 class Following(Struct, frozen=True):
     """The newest timeline that a copy has received from another one, and its files when it was last seen as a standby."""
 
     identity: str
     timeline: int
     fingerprint: str = ""
-    signal_ns: int = 0  # the change time of standby.signal
-    started_ns: int = 0  # the modification time of postmaster.opts
+    times: FileTimes = FileTimes()
 
 
 class LocalState(Struct, kw_only=True):

@@ -17,9 +17,7 @@ The evidence lasts until the data are replaced, because the agent does not start
 Source: the PostgreSQL sources, InitWalRecovery in xlogrecovery.c and StartupXLOG in xlog.c.
 """
 
-from contextlib import suppress
-
-from standfast.agents.postgresql.instance import Following, Instance
+from standfast.agents.postgresql.instance import FileTimes, Following, Instance
 from standfast.agents.postgresql.observation import read_newest_history
 
 
@@ -42,8 +40,8 @@ def has_left_recovery(instance: Instance) -> bool:
 def describe_left_recovery(instance: Instance) -> str:
     """Return the problem of a copy for which `has_left_recovery` is true, with its remedy."""
     return (
-        f"{instance.data} has diverged, because it was started without standby.signal outside the cluster; "
-        "to move these data aside and copy the primary's, run: standfast replica reseed"
+        f"{instance.data} may have diverged: it was started without standby.signal, or with a new one; "
+        "to move these data aside and copy the primary's, run: standfast replica reseed SERVICE NODE"
     )
 
 
@@ -55,15 +53,15 @@ def record_following(instance: Instance) -> None:
     state = instance.state
     # A promotion removes standby.signal before it writes its history file, so the history must be read first.
     newest = int(read_newest_history(instance)[-1].name)
-    signal_ns, started_ns = _read_file_times(instance)
+    times = _read_file_times(instance)
     control = instance.read_control_file()
-    if state.source and signal_ns and control.is_in_recovery:
+    if state.source and times.signal_changed and control.is_in_recovery:
         identity, timeline = control.identity, newest
-    elif state.following and signal_ns:
+    elif state.following and times.signal_changed:
         identity, timeline = state.following.identity, state.following.timeline
     else:
         return
-    state.following = Following(identity, timeline, state.fingerprint, signal_ns, started_ns)
+    state.following = Following(identity, timeline, state.fingerprint, times)
 
 
 def _has_begun_timeline(instance: Instance) -> bool:
@@ -76,17 +74,24 @@ def _has_begun_timeline(instance: Instance) -> bool:
 
 def _was_started_with_another_signal(instance: Instance, following: Following) -> bool:
     """Either change alone is harmless, and so are both in files that were copied or restored."""
-    signal_ns, started_ns = _read_file_times(instance)
-    if signal_ns == following.signal_ns or started_ns == following.started_ns or not following.fingerprint:
+    before, now = following.times, _read_file_times(instance)
+    is_replaced = now.signal_written != before.signal_written
+    # A new owner, mode or label for the whole directory also advances the change time of standby.signal.
+    was_moved = now.signal_changed != before.signal_changed and now.version_changed == before.version_changed
+    if not (is_replaced or was_moved) or now.started == before.started or not before.signal_changed:
         return False
     return instance.read_fingerprint() == following.fingerprint
 
 
-def _read_file_times(instance: Instance) -> tuple[int, int]:
-    """Return when standby.signal was last created or moved, and when a server last started; 0 for a missing file."""
-    signal_ns = started_ns = 0
-    with suppress(FileNotFoundError):
-        signal_ns = (instance.data / "standby.signal").stat().st_ctime_ns
-    with suppress(FileNotFoundError):
-        started_ns = (instance.data / "postmaster.opts").stat().st_mtime_ns
-    return signal_ns, started_ns
+def _read_file_times(instance: Instance) -> FileTimes:
+    def read_times(name: str) -> tuple[int, int]:
+        try:
+            status = (instance.data / name).stat()
+        except FileNotFoundError:
+            return 0, 0
+        return status.st_mtime_ns, status.st_ctime_ns
+
+    signal_written, signal_changed = read_times("standby.signal")
+    _, version_changed = read_times("PG_VERSION")
+    started, _ = read_times("postmaster.opts")
+    return FileTimes(signal_written, signal_changed, version_changed, started)
