@@ -8,6 +8,8 @@ import asyncio
 import os
 import time
 from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
 
 from standfast.decoding import UnreadableError
 from standfast.engine import contract
@@ -21,7 +23,13 @@ from standfast.engine.corosync.corosync_library import (
     CpgReason,
 )
 from standfast.engine.corosync.corosync_liveness import BEATS_PER_TOKEN, CorosyncLiveness
-from standfast.engine.corosync.corosync_settings import TOKEN_MS, list_joined_nodes, read_cmap, read_token_ms
+from standfast.engine.corosync.corosync_settings import (
+    TOKEN_MS,
+    list_joined_nodes,
+    read_cmap,
+    read_token_ms,
+    shut_down,
+)
 from standfast.engine.corosync.corosync_uptime import compute_startup_wait_s, peer_pid, read_process_uptime_s
 from standfast.engine.corosync.formation import DepartedMember, GroupMember, ViewFormation
 from standfast.engine.corosync.group_frames import VERSION, InboxFull, decode, read_protocol_version
@@ -160,14 +168,7 @@ class CorosyncEngine:
         self._pulse = self._loop.call_later(self._heartbeat_interval_s, self._run_heartbeat)
         await asyncio.wait([self._joined], timeout=CALL_S_MAX)
         if not self._joined.done():
-            self._shut_down_with_error(
-                RefusedError(
-                    describe_nodeid_conflict(self._name, self._nodeid, "another process"),
-                    code="nodeid-in-use",
-                )
-                if self._formation.is_duplicate_daemon
-                else failure_text.make_slow_join_error(self._name, CALL_S_MAX)
-            )
+            await self._abandon_join()
         if self._end is not None:
             raise self._end
 
@@ -377,6 +378,23 @@ class CorosyncEngine:
             if self._descriptor >= 0:
                 self._loop.remove_reader(self._descriptor)
             call_in_background(group.close)  # it waits for an answer, and corosync may hang
+
+    async def _abandon_join(self) -> None:
+        """End the engine after its join has timed out, and stop corosync if no later daemon could join through it either.
+
+        corosync can go on listing a daemon that exited during a membership change. Every node would take that process
+        for this node's daemon until this corosync ends.
+        """
+        pids = self._formation.list_earlier_local_pids()
+        if not pids:
+            self._shut_down_with_error(failure_text.make_slow_join_error(self._name, CALL_S_MAX))
+        elif any(Path(f"/proc/{pid}").exists() for pid in pids):
+            text = describe_nodeid_conflict(self._name, self._nodeid, "another process")
+            self._shut_down_with_error(RefusedError(text, code="nodeid-in-use"))
+        else:
+            self._shut_down_with_error(failure_text.make_stale_member_error(self._name, pids[0]))
+            with suppress(CorosyncError, TimeoutError):  # the next daemon tries again
+                await call_in_thread_with_timeout(shut_down, CALL_S_MAX)
 
     async def _join(self, group: CpgConnection) -> None:
         self._descriptor = group.descriptor()

@@ -41,6 +41,15 @@ def make_hang_error(name: str, seconds: float) -> EngineError:
     )
 
 
+def make_stale_member_error(name: str, pid: int) -> EngineError:
+    """Describe a corosync that keeps an exited daemon in its group. Unlike a refusal, systemd retries it."""
+    return EngineError(
+        f"{name}: corosync still lists process {pid} as this node's daemon, although it has exited, so corosync "
+        "is being stopped; start both again with: standfast node start",
+        code="corosync-hangs",
+    )
+
+
 def make_slow_join_error(name: str, seconds: float) -> EngineError:
     """Describe a join that corosync has accepted but not delivered. Unlike a refusal, systemd retries it."""
     return EngineError(

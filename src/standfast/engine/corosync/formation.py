@@ -91,7 +91,11 @@ class ViewFormation:
     @property
     def is_duplicate_daemon(self) -> bool:
         """Whether this node has a daemon already."""
-        return any(seat.nodeid == self._me.nodeid for seat in self._earlier_processes)
+        return bool(self.list_earlier_local_pids())
+
+    def list_earlier_local_pids(self) -> list[int]:
+        """Return the processes of this node that joined the group before this one, and that corosync still lists."""
+        return sorted(seat.pid for seat in self._earlier_processes if seat.nodeid == self._me.nodeid)
 
     @property
     def is_sending_blocked(self) -> bool:
