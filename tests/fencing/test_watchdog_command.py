@@ -119,6 +119,20 @@ def test_status_and_maintenance_mode_say_what_a_lease_cannot_promise(cluster: Cl
     assert "failed to fence" not in cluster.lab.node("vapp2").run(("standfast", "status", "--summary")).stdout
 
 
+@pytest.mark.long
+def test_change_of_the_watchdog_during_a_requested_fencing_invalidates_the_wait(cluster: Cluster) -> None:
+    cluster.run(ENABLE)
+    with ThreadPoolExecutor() as pool:
+        fencing = pool.submit(cluster.lab.node("vapp2").run, ("standfast", "fence", "node", "vapp1", "--yes"))
+        eventually(lambda: "fence.by-hand" in cluster.paths.log("vapp2").read_text())
+        cluster.run(DISABLE, "vapp3")
+        done = fencing.result()
+    assert (done.returncode, "changed during the wait" in done.stdout + done.stderr) == (1, True), done
+    assert [node for node in NODES if not cluster.lab.node(node).run(FIND_SERVICE.split()).returncode] == [
+        "vapp1"
+    ]
+
+
 def interrupt_enabling(cluster: Cluster, signal: str, *actions: DaemonAction) -> str:
     """Signal the starting watcher of vapp1, operate its daemon, and return the command's error output."""
     node = cluster.lab.node("vapp1")

@@ -23,8 +23,8 @@ from standfast.cluster.state import (
     Outcome,
 )
 from standfast.cluster.storage.dlm_use import describe_recovery_obstacle
-from standfast.conf.fencing.self_fencing import is_self_fencing
-from standfast.conf.model import ClusterNode
+from standfast.conf.fencing.self_fencing import find_plan, is_self_fencing
+from standfast.conf.model import Cluster, ClusterNode
 from standfast.fencing.device_trust import (
     DeviceEvidence,
     EvidenceKind,
@@ -57,6 +57,26 @@ REPORT_S_MAX = 10.0  # how long the answer waits for the cluster to record a man
 _REQUESTED = "requested by an operator on this node"
 
 
+class _LeaseWait:
+    """Notes whether anything has happened during a manual fencing that would invalidate a wait for the node's lease."""
+
+    def __init__(self, victim: ClusterNode, config: Cluster) -> None:
+        self._victim = victim
+        self._plan = find_plan(config, victim.nodeid)
+        self.objection = ""
+
+    def check(self, participant: Participant) -> None:
+        """Examine the present state. An objection stays, even if its cause ends."""
+        name = self._victim.name
+        if compute_permission(participant).must_stop:
+            self.objection = f"this node lost quorum while it waited, so {name} may still have a lease"
+        elif find_plan(participant.session.config, self._victim.nodeid) != self._plan:
+            self.objection = (
+                f"the watchdog settings of {name} were changed during the wait, so it may not have been reset; "
+                "see: standfast status"
+            )
+
+
 class FenceHandler:
     """Handles the control socket calls that concern fencing."""
 
@@ -81,13 +101,13 @@ class FenceHandler:
         self._history = history
         self._tasks = tasks
         self._state_changed = asyncio.Event()
-        self._kept_quorum: dict[asyncio.Future[None], bool] = {}  # for each running manual fencing
+        self._waits: set[_LeaseWait] = set()  # one for each running manual fencing
 
     def handle_state_change(self) -> None:
-        """Wake the tasks that are waiting for a state change, and note a loss of quorum."""
+        """Wake the tasks that are waiting for a state change, and check the waits for a lease."""
         self._state_changed.set()
-        if self._kept_quorum and compute_permission(self._get_participant()).must_stop:
-            self._kept_quorum = dict.fromkeys(self._kept_quorum, False)
+        for wait in self._waits:
+            wait.check(self._get_participant())
 
     def handle_call(self, call: fencing.FenceCall, reply: ReplyCallback, submit: SubmitRequest) -> None:
         """Handle a call, possibly replying later."""
@@ -253,7 +273,7 @@ class FenceHandler:
         *,
         is_drill: bool,
     ) -> FenceOperationResult:
-        """Fence a node. Self-fencing counts only if the cluster has withheld the node's lease throughout."""
+        """Fence a node. Self-fencing counts only if the cluster has withheld the same lease throughout."""
         participant = self._get_participant()
         session, state = participant.session, participant.session.state
         is_revoked = (
@@ -266,15 +286,15 @@ class FenceHandler:
             sender=session.me.name if is_revoked else "",
             objection="" if state is None else explain_unsafe_wait(state, node.nodeid),
         )
-        self._kept_quorum[cancel] = True
+        wait = _LeaseWait(node, session.config)
+        self._waits.add(wait)
         done = await self._devices.fence(
             armed, self._list_other_node_names(node), cancel, retested=retested, is_drill=is_drill
         )
-        has_kept_quorum = self._kept_quorum.pop(cancel)
+        self._waits.remove(wait)
         has_waited = done.ok and any(map(is_self_fencing, node.methods[done.runs[-1].method].steps))
-        if has_waited and not has_kept_quorum:
-            text = f"this node lost quorum while it waited, so {node.name} may still have a lease"
-            return FenceOperationResult(ok=False, text=text, runs=done.runs)
+        if has_waited and wait.objection:
+            return FenceOperationResult(ok=False, text=wait.objection, runs=done.runs)
         return done
 
     def _check_fence_call(self, call: fencing.FenceNode, node: ClusterNode | None) -> Failure | None:

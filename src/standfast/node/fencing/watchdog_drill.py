@@ -36,8 +36,8 @@ async def verify_watchdog_fencing(
     """
     steps = [step for step in node.methods[done.runs[-1].method].steps if step.agent == WATCHDOG]
     step, plan = find_lease_step(node), find_plan(before.config, node.nodeid)
-    if not steps or (step is not None and not is_drill):
-        return done  # the watcher ensures the reset
+    if not steps:
+        return done
     if await is_running(member, 0):
         if step is None:
             text = (
@@ -47,8 +47,8 @@ async def verify_watchdog_fencing(
             return replace(done, ok=False, text=text)
         defect = build_watchdog_defect(member, node.name, step)
         return replace(done, ok=False, text=defect.text, evidence=_select_storable(before, defect))
-    if step is None or plan is None:
-        return done
+    if step is None or plan is None or not is_drill:
+        return done  # outside a drill the watcher may have caused the reset, which proves nothing about the device
     # The member may merely have been cut off during the drill. Its watcher resets it once it has noticed that.
     postponed_ms = compute_effective_token_ms(before.config) + plan.watchdog_ms + FALLBACK_DELAY_MS
     await asyncio.sleep((postponed_ms + MARGIN_MS) / 1000)
