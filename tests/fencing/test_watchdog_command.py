@@ -97,6 +97,14 @@ def test_hung_node_is_reset_before_the_failover_and_arms_its_watchdog_again(clus
     assert len(cluster.list_resets()) == 2
 
 
+def test_drill_that_would_cost_the_quorum_is_refused(cluster: Cluster) -> None:
+    cluster.run(ENABLE)
+    cluster.lab.operate_daemon("vapp2", DaemonAction.STOP)
+    cluster.wait_for(lambda status: sum(node.online for node in status.nodes) == 2, "vapp1")
+    refusal = cluster.lab.node("vapp1").run(("standfast", "fence", "drill", "vapp3", "--yes"))
+    assert (refusal.returncode, "standfast node start vapp2" in refusal.stderr) == (1, True), refusal
+
+
 def test_status_and_maintenance_mode_say_what_a_lease_cannot_promise(cluster: Cluster) -> None:
     remedy = "standfast fence device set watchdog lease_margin=auto"
     cluster.run(ENABLE)
