@@ -145,6 +145,8 @@ class Trial:
         self.causes.check_fencing(victim, fencer)
 
     def _check_reset(self, node: str) -> None:
+        """Raise Violation for a reset without a cause. Any other may be the cause that `standfast report` names."""
+        self.note_injection("reset", node)
         if self.workload.variant.watchdogs:
             self.causes.check_reset(node)
         else:

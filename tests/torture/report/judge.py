@@ -27,7 +27,7 @@ _CAUSES = {
     r"ccs_tool update \S+/(\d+)\.conf": r"use version {0} |version \d+ to {0}\b",
     r"standfast down.*": f"let {{0}} leave|^{{0}} left|{_NODE_FAULT}",
     r"cman_tool kill -n (\S+)": f"kill the daemon of {{0}}|{_NODE_FAULT}",
-    r"power (?:off|reboot)|kill daemon|suspend|cut link|standfast daemon restart": _NODE_FAULT,
+    r"power (?:off|reboot)|reset|kill daemon|suspend|cut link|standfast daemon restart": _NODE_FAULT,
 }
 
 
