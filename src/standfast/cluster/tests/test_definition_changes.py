@@ -136,17 +136,23 @@ def test_clone_setting_does_not_resume_a_paused_change():
 
 
 @pytest.mark.parametrize(
-    ("events", "is_refused"),
-    [((), False), (("dies 3",), True), (("dies 3", "ask -d primary:db by=1"), False)],
+    ("protocol", "events", "is_refused"),
+    [
+        (6, (), False),
+        (6, ("dies 3",), True),
+        (6, ("dies 3", "ask -d primary:db by=1"), False),
+        (7, ("dies 3",), False),
+    ],
 )
-def test_replicated_clone_with_a_primary_is_renamed_only_while_all_copies_run(events, is_refused):
+def test_rename_needs_all_copies_only_if_the_replication_record_cannot_follow(protocol, events, is_refused):
     cluster = ConstrainedCluster(write_clone('primaries="1"'))
     cluster.write(1, "master-r", "1")
     assert cluster.placed["primary:db"] == 1
     cluster.tell(*events)
     renamed = load_config(write_clone(REPLICATED).replace('"db"', '"shop"'), EMPTY_NODES, 2).cluster
     request = ConfigRequest(id="r", asked_by=1, document="", cluster=renamed)
-    (step,) = propose_config_step(replace(cluster.state, config=load_clone(REPLICATED)), request, 0)
+    state = replace(cluster.state, config=load_clone(REPLICATED), protocol=protocol)
+    (step,) = propose_config_step(state, request, 0)
     assert ("no copy is running on node3" in str(step.because)) == is_refused
 
 

@@ -24,7 +24,7 @@ TUNED_LINKS_TOKEN_MS = 2_450
 TUNED_COEFFICIENT_MS = 500
 ONE_LINK_TIMEOUT_TOKENS = 2.5  # the only link is not given up before its node
 # A node that a partial partition excludes; docs/dev/decisions/partial-partitions.md. Watchdog leases derive from these.
-WITHDRAWAL_CHECKS = 3  # consecutive checks that must find it excluded
+WITHDRAWAL_CHECKS = 3  # it withdraws within this many check intervals of being excluded
 WITHDRAWAL_CHECK_MS_MAX = 5_000  # they are one token timeout apart, but not more than this
 
 
