@@ -238,7 +238,8 @@ def compute_permission(node: Participant) -> Permission:
         view_protocol=find_common_protocol(session),
         config=session.config,
         keeps_services=bool(must_stop) and may_keep_services(session),
-        may_write_config=not store_writing.is_writing_renamed_decisions(session, node.store_work),
+        may_write_config=not store_writing.is_writing_renamed_decisions(session, node.store_work)
+        and not store_writing.is_writing_lone_updates(session, node.store_work),
     )
 
 

@@ -73,6 +73,14 @@ REGRESSIONS = [
     ("two", "quorum-no-device", "isolate 1; resource-move; resource-move; resource-move 2"),
     ("two", "quorum-no-device", "isolate 1; stops-fail 2; reconnect"),
     ("two", "quorum-no-device", "isolate 1; maintenance-on; resource-move 2; reconnect"),
+    (
+        "two",
+        "quorum-no-device",
+        (
+            "toggle-requires; node-stop 2; toggle-requires; maintenance-on; isolate 1; node-start 2; "
+            "resource-move 2; toggle-requires 2; reconnect; maintenance-off"
+        ),
+    ),
     ("three", "follower", "cluster-stop; fence-device-fails; power-loss 1"),
     ("two", "quorum-no-device", "power-loss 1; disable db; power-loss 2; node-start 1"),
     ("two", "mixed-no-device", "resource-move; power-loss 1; resource-move; restart web"),

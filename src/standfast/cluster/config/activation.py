@@ -28,6 +28,7 @@ from standfast.cluster.state import (
     Outcome,
     finish_request,
 )
+from standfast.cluster.store.lone_updates import clear_written_updates
 from standfast.cluster.store.renamed_services import carry_over_decisions
 from standfast.cluster.store.stored_nodes import mark_nodes_for_removal
 from standfast.conf.model import Cluster
@@ -245,6 +246,8 @@ def _update_failures(
 
 def apply_config_written(state: ClusterState, fact: ConfigWritten, sender: NodeId) -> ClusterState:
     """Apply a member's report that it has written the configuration file, or has failed to."""
+    if fact.ok:
+        state = clear_written_updates(state, sender, fact.version)
     distribution = state.distribution
     if distribution is None or distribution.version != fact.version or sender not in distribution.waiting:
         return state

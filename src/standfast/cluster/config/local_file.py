@@ -11,6 +11,7 @@ from standfast.cluster.participant_effects import (
     WriteConfig,
 )
 from standfast.cluster.reconciliation import Reconciliation
+from standfast.cluster.store.lone_updates import list_updates_to_confirm
 from standfast.wire.protocol_versions import CONTENT_SINCE
 
 
@@ -37,7 +38,7 @@ def reconcile_configuration(step: Reconciliation) -> None:
 
 
 def _reconcile_written_version(step: Reconciliation) -> None:
-    """Add the task that writes the target configuration, and the report that a distribution awaits.
+    """Add the task that writes the target configuration, and the report that a distribution or a peer's lone update awaits.
 
     One write runs at a time, and success is reported only when the distributed version is on this node's disk. An
     earlier report would acknowledge an update that a crash can undo.
@@ -60,3 +61,7 @@ def _reconcile_written_version(step: Reconciliation) -> None:
             step.facts.append(
                 ConfigWritten(version=distribution.version, ok=False, text=own_work.write_failure)
             )
+    elif own_work.disk_version == step.state.config.config_version and list_updates_to_confirm(
+        step.state, step.member.nodeid
+    ):
+        step.facts.append(ConfigWritten(version=own_work.disk_version, ok=True))

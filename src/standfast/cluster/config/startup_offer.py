@@ -20,7 +20,7 @@ from standfast.cluster.node_removal import changes_membership, describe_running_
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.participant_effects import OfferConfig
 from standfast.cluster.state import ClusterState, ConfigRequest, Member, MemberStatus
-from standfast.cluster.store.lone_updates import is_lone_update
+from standfast.cluster.store.lone_updates import is_lone_update, list_updates_of_peers
 from standfast.ids import NodeId
 from standfast.wire.protocol_versions import CONTENT_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
@@ -48,7 +48,9 @@ def drop_obsolete_config_offer(state: ClusterState | None, me: NodeId, own_work:
         and own_work.startup_offer.document != state.document
     )
     if is_draft and (
-        state.distribution is not None or is_lone_update(state, me, own_work.startup_offer.document)
+        state.distribution is not None
+        or is_lone_update(state, me, own_work.startup_offer.document)
+        or list_updates_of_peers(state, me)
     ):
         # The local file has the same version but different content.
         own_work = replace(own_work, disk_version=0)

@@ -2,7 +2,9 @@
 
 With two nodes or a quorum device, a node that missed a change can start alone from its own disk. Such a change is
 therefore acknowledged with a warning, and the status shows it until it is on a second disk. Decisions merge by key.
-Configurations cannot, so the record of one that is not active remains, and no merge drops it silently.
+Configurations cannot, so no merge may drop one silently. Its record ends in only two ways: another node reports that
+the configuration is now its own cluster.conf, or an operator makes a further update. Being active in a cluster of both
+nodes is not enough, because the peer may still replace it with a file that it has changed separately.
 
 Part of `apply`. Source: docs/dev/decisions/requires-quorum.md.
 """
@@ -68,7 +70,47 @@ def record_lone_updates(before: ClusterState, state: ClusterState) -> ClusterSta
             state = _write_update(state, state.members[0].nodeid, document, version)
     if not before.members:
         state = _clear_update_edited_offline(state)
-    return _clear_shared_changes(before, state)
+    if has_lone_updates(
+        state
+    ):  # a merge may have brought an older value, which would look like an offline edit
+        state = write_record_if_changed(state, build_config_record(state))
+    return _clear_shared_decisions(before, state)
+
+
+def build_config_record(state: ClusterState) -> StoredRecord:
+    """Return the record that names the active version."""
+    return StoredRecord(CONFIG, permanent=str(state.config.config_version))
+
+
+def list_updates_of_peers(state: ClusterState, nodeid: NodeId) -> list[LoneUpdate]:
+    """Return the records which say that only some other node has stored the active configuration."""
+    if state.protocol < LONE_NODE_SINCE:
+        return []
+    return [
+        update
+        for update in _list_updates(state)
+        if update.node != state.name_of(nodeid)
+        and update.version == state.config.config_version
+        and update.digest == digest_document(state.document)
+    ]
+
+
+def list_updates_to_confirm(state: ClusterState, nodeid: NodeId) -> list[LoneUpdate]:
+    """Return the records that end once this node has written the active configuration: none while it may offer another."""
+    return [] if nodeid in (state.awaited_configs or ()) else list_updates_of_peers(state, nodeid)
+
+
+def clear_written_updates(state: ClusterState, writer: NodeId, version: int) -> ClusterState:
+    """Clear the records of the active configuration, if it is the version that a second node has written."""
+    for update in list_updates_to_confirm(state, writer):
+        if update.version == version:
+            state = _clear_update(state, update)
+    return state
+
+
+def has_lone_updates(state: ClusterState) -> bool:
+    """Return True if some configuration is on one disk only, or is reported as lost."""
+    return state.protocol >= LONE_NODE_SINCE and bool(_list_updates(state))
 
 
 def is_lone_update(state: ClusterState, nodeid: NodeId, document: str) -> bool:
@@ -125,14 +167,12 @@ def _clear_update_edited_offline(state: ClusterState) -> ClusterState:
     return state
 
 
-def _clear_shared_changes(before: ClusterState, state: ClusterState) -> ClusterState:
-    """Clear the records of the decisions and the active configuration once a second member has stored them."""
+def _clear_shared_decisions(before: ClusterState, state: ClusterState) -> ClusterState:
+    """Clear the records of the decisions once a second member has stored them."""
     if len(state.members) < 2:
         return state
     decisions = [record for record in select_kind(state.store, LONE_DECISION) if record.value]
-    updates = [update for update in _list_updates(state) if update.version == state.config.config_version]
-    updates = [update for update in updates if update.digest == digest_document(state.document)]
-    if not decisions and not updates:
+    if not decisions:
         return state
     if len(state.members) > len(before.members):
         return replace(state, store_index=state.index)  # the merged store must be confirmed
@@ -140,8 +180,6 @@ def _clear_shared_changes(before: ClusterState, state: ClusterState) -> ClusterS
         return state
     for record in decisions:
         state = write_record_if_changed(state, StoredRecord(LONE_DECISION, record.name))
-    for update in updates if state.distribution is None else ():
-        state = _clear_update(state, update)
     return state
 
 

@@ -13,13 +13,17 @@ from standfast.cluster.services.unreported_failures import Failures
 from standfast.cluster.state import ClusterState, OperatorRequest, Outcome, is_epoch_durable
 from standfast.cluster.store.durable_store import (
     ABSENT,
+    CONFIG,
     FIELDS,
+    LONE_UPDATE,
     RENAME,
     Store,
     expire_records,
+    get_record,
     omit_kind,
     select_kind,
 )
+from standfast.cluster.store.lone_updates import build_config_record, has_lone_updates
 from standfast.cluster.store.renamed_services import list_unfinished_renames
 from standfast.cluster.store.store_replication import StorePersisted, is_store_durable
 from standfast.cluster.store.stored_decisions import should_store_request
@@ -113,6 +117,22 @@ def is_writing_renamed_decisions(session: Session, work: StoreWork) -> bool:
     if state is None or not list_unfinished_renames(state):
         return False
     return bool(work.pending) or select_kind(work.source, RENAME) != select_kind(state.store, RENAME)
+
+
+def is_writing_lone_updates(session: Session, work: StoreWork) -> bool:
+    """Whether the records of configurations that were acknowledged alone have yet to reach this disk.
+
+    Its cluster.conf must not precede them: after a power loss, the new file would lack its record, or look like an
+    offline edit of the configuration that it has replaced.
+    """
+    state = session.state
+    if state is None or not has_lone_updates(state):
+        return False
+    return (
+        bool(work.pending)
+        or select_kind(work.source, LONE_UPDATE) != select_kind(state.store, LONE_UPDATE)
+        or get_record(work.source, CONFIG).value != build_config_record(state).value
+    )
 
 
 def finish_write(work: StoreWork, event: StoreWritten, local_ms: int) -> StoreWork:

@@ -51,7 +51,11 @@ from standfast.cluster.store.durable_store import (
     select_kind,
 )
 from standfast.cluster.store.fencing_limit import update_fencing_limits
-from standfast.cluster.store.lone_updates import record_lone_decision, record_lone_updates
+from standfast.cluster.store.lone_updates import (
+    build_config_record,
+    record_lone_decision,
+    record_lone_updates,
+)
 from standfast.cluster.store.restart_records import (
     RESTART_KINDS,
     record_restart_state,
@@ -81,9 +85,7 @@ def record_changes(before: ClusterState, state: ClusterState) -> ClusterState:
     state = update_fencing_limits(before, state)
     is_reconfigured = before.config is not state.config
     if is_reconfigured:
-        state = write_record_if_changed(
-            state, StoredRecord(CONFIG, permanent=str(state.config.config_version))
-        )
+        state = write_record_if_changed(state, build_config_record(state))
     if before.requests and before.outcomes is not state.outcomes:
         state = _record_requests(before.requests, state)
     if has_new_attributes:

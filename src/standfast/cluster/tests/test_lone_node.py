@@ -125,6 +125,64 @@ def test_lost_update_is_reported_without_requires_quorum():
     assert "version 2 was replaced" in index_warnings(cluster)["dropped-update:node2"]
 
 
+def edit_separately(order):
+    """Return a cluster that is off. Node 2 has acknowledged version 2 alone, and node 1 its own versions 2 and 3."""
+    cluster = UnfencedCluster(VIP)
+    cluster.tell("dies 1", "dies 2")
+    for node in order:
+        cluster.tell("time 60000", f"boots {node}")
+        for host in (6, 7) if node == 1 else (5,):
+            cluster.update(VIP, make_service("new", host), by=node)
+        cluster.tell(f"dies {node}")
+    return cluster
+
+
+@pytest.mark.parametrize("order", [(1, 2), (2, 1)])
+@pytest.mark.parametrize(
+    "start",
+    [
+        ("begin",),
+        ("boots 1", "boots 2"),
+        ("boots 2", "boots 1"),
+        ("boots 2", "stage 2 by hand", "boots 1", "staged 2 ok"),
+        ("boots 2", "maintenance on by=2", "boots 1", "maintenance probe by=2", "maintenance off by=2"),
+    ],
+    ids=["together", "newer first", "older first", "slow offer", "pending offer"],
+)
+def test_replaced_update_is_reported_however_the_nodes_start(order, start):
+    cluster = edit_separately(order)
+    cluster.tell(*start)
+    assert list_disk_versions(cluster) == [3, 3]
+    assert "version 2 was replaced" in index_warnings(cluster)["dropped-update:node2"]
+    cluster.tell("dies 1", "dies 2", "boots 2", "boots 1")
+    assert "version 2 was replaced" in index_warnings(cluster)["dropped-update:node2"]
+
+
+def test_node_that_rejoins_has_the_configuration_only_once_it_has_written_it():
+    cluster = UnfencedCluster(VIP)
+    cluster.tell("dies 2")
+    cluster.update(NEW_VIP)
+    cluster.tell("disk 2 by hand", "boots 2", "dies 2")
+    assert list_disk_versions(cluster) == [2, 1]
+    assert "configuration version 2" in index_warnings(cluster)["one-disk"]
+
+
+def test_node_that_rejoins_replaces_its_offline_edit_of_the_same_version():
+    cluster = UnfencedCluster(VIP)
+    cluster.tell("dies 2", "file 2 version=2")
+    cluster.update(NEW_VIP)
+    cluster.tell("boots 2")
+    assert cluster.world.machines[2].disk == cluster.state.config
+
+
+def test_lone_update_is_not_acknowledged_before_its_record_is_stored():
+    cluster = UnfencedCluster(VIP)
+    cluster.tell("dies 2")
+    cluster.world.machines[1].store_error = None  # the write never ends
+    assert "SUCCESS" not in cluster.update(NEW_VIP)
+    assert list_disk_versions(cluster) == [1, 1]
+
+
 def test_file_that_its_node_has_edited_offline_is_not_a_lost_update():
     cluster = UnfencedCluster(VIP)
     cluster.tell("dies 2")
