@@ -6,7 +6,7 @@ import pytest
 from tests.simulation.test_self_fencing import advance
 
 from standfast.cluster.fencing.fence_lease import can_avoid_reset, explain_unsafe_wait, must_stay_armed
-from standfast.cluster.state import LeaveRequest
+from standfast.cluster.state import FenceIntentRequest, LeaveRequest
 from standfast.cluster.store.departure_marks import has_departure_mark
 from standfast.devtools.simulation.chronicle import FenceEnded
 from standfast.devtools.simulation.faults.fault import Ask, Maintain
@@ -15,6 +15,7 @@ from standfast.devtools.simulation.run import simulate_until_settled
 from standfast.devtools.simulation.scenario import Scenario
 from standfast.devtools.simulation.world import World
 from standfast.wire.operations import Operation
+from standfast.wire.reasons import NO_REASON
 
 FOREVER_MS = 10**9
 
@@ -127,3 +128,22 @@ def test_daemon_that_drops_out_in_maintenance_mode_leaves_its_watchdog_armed(wor
     advance(world, 10)
     assert must_stay_armed(world.machines[3].daemon.participant, is_leaving=False)
     assert not must_stay_armed(world.machines[3].daemon.participant, is_leaving=True)
+
+
+def test_second_drill_is_refused_while_the_quorum_needs_its_node(world: World) -> None:
+    requester = world.machines[1]
+    for victim in (2, 3):
+        request = FenceIntentRequest(
+            id=f"drill {victim}",
+            asked_by=1,
+            asker=requester.daemon.incarnation,
+            victim=victim,
+            incarnation=world.machines[victim].daemon.incarnation,
+            because=NO_REASON,
+            drill=True,
+        )
+        world.send_operator_request(requester, request)
+    advance(world, 2)
+    state = get_state(world, 1)
+    assert [cut.nodeid for cut in state.fence.cuts] == [2]
+    assert "node2 is being fenced" in str(state.outcomes[-1].text)

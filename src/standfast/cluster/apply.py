@@ -20,6 +20,7 @@ from standfast.cluster.attributes.facts import AttributesWritten, apply_attribut
 from standfast.cluster.config import activation, staging
 from standfast.cluster.direct_requests import DIRECT_REQUESTS
 from standfast.cluster.fencing.distrusted_devices import apply_check_report, record_device_evidence
+from standfast.cluster.fencing.drill_quorum import explain_quorum_loss_by_drill
 from standfast.cluster.fencing.offline_nodes import clear_rejoined_victim
 from standfast.cluster.fencing.service_release import end_interrupted_stop, release_services
 from standfast.cluster.fencing.victim_last_report import describe_last_report
@@ -575,6 +576,8 @@ def find_fencing_obstacle(state: ClusterState, request: FenceIntentRequest) -> R
         return ReasonCode.ALREADY_FENCING(node=name, name=state.name_of(other.by))
     if request.drill and membership.may_still_run_services(state, request.victim):
         return ReasonCode.DRILL_NEEDS_DRAIN(node=name)
+    if request.drill:
+        return ReasonCode.TEXT(text=explain_quorum_loss_by_drill(state, request.victim))
     return NO_REASON
 
 

@@ -35,7 +35,6 @@ from standfast.fencing.device_trust import (
 )
 from standfast.fencing.watchdog_wait import add_watchdog_arguments, is_being_fenced
 from standfast.ids import Incarnation, NodeId
-from standfast.membership.quorum_after_failure import would_be_quorate
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.defect_answers import compute_answer
 from standfast.node.control.node_lookup import build_unknown_node_failure, find_node
@@ -315,12 +314,6 @@ class FenceHandler:
             return Failure(code="fence-refused", text=text)
         if debugged := next((r.name for r in state.services if r.debug_node == node.nodeid), None):
             text = f"{debugged} may be running on {node.name}; stop it first with: standfast service disable {debugged}"
-            return Failure(code="fence-refused", text=text)
-        others = [other.nodeid for other in state.members if other.nodeid != node.nodeid]
-        if not would_be_quorate(state.config, state.ballot, others):
-            absent = [other.name for other in state.config.nodes if state.member(other.nodeid) is None]
-            remedy = f"first run: standfast node start {absent[0]}" if absent else "see: standfast forecast"
-            text = f"the cluster would lose quorum without {node.name}, and stop all services; {remedy}"
             return Failure(code="fence-refused", text=text)
         busy = [record.name for record in state.services if node.nodeid in record.may_run_on]
         if busy:
