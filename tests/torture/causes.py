@@ -9,6 +9,7 @@ from tests.torture.judge import Violation
 from standfast.wire.health import ADVISORY, Check, HealthWarning
 
 LINGER_S = 30  # how long a warning may outlast the round of its cause
+LOSS_WINDOW_S = 60  # the warning about packet loss is computed from the pings of this period
 
 
 class Causes:
@@ -44,7 +45,9 @@ class Causes:
         self.diskless.clear()
         self._cut_links.clear()
         self.has_ended_standby = False
-        self._warnings = {key: min(until_s, now_s + LINGER_S) for key, until_s in self._warnings.items()}
+        for (check, node), until_s in self._warnings.items():
+            linger_s = LINGER_S + LOSS_WINDOW_S if check == Check.NETWORK else LINGER_S
+            self._warnings[check, node] = min(until_s, now_s + linger_s)
 
     def note_partition(self) -> None:
         """Record whom the current cuts can exclude: an isolated node, or else the ends of each link."""

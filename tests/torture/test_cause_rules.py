@@ -3,7 +3,7 @@
 from contextlib import nullcontext
 
 import pytest
-from tests.torture.causes import LINGER_S, Causes
+from tests.torture.causes import LINGER_S, LOSS_WINDOW_S, Causes
 from tests.torture.clones.policy import PRIMARY, Policy, Rules
 from tests.torture.clones.trial import list_interruptible
 from tests.torture.expectations import Expectations
@@ -150,10 +150,11 @@ def test_warning_needs_a_fault_of_its_kind_and_place(
         create_causes(THREE, history).check_warning(HealthWarning(node="n2", check=check, text=text), 0)
 
 
-def test_warning_must_end_soon_after_its_round() -> None:
-    causes, warning = create_causes(TWO), HealthWarning(node="n1", check="clock", text="it is wrong")
-    causes.allow_warnings(("clock",), ("n1",))
+@pytest.mark.parametrize(("check", "linger_s"), [("clock", LINGER_S), ("network", LOSS_WINDOW_S + LINGER_S)])
+def test_warning_must_end_soon_after_its_round(check: str, linger_s: int) -> None:
+    causes, warning = create_causes(TWO), HealthWarning(node="n1", check=check, text="it is wrong")
+    causes.allow_warnings((check,), ("n1",))
     causes.begin_round(100)
-    causes.check_warning(warning, 99 + LINGER_S)
+    causes.check_warning(warning, 99 + linger_s)
     with expect("false alarm"):
-        causes.check_warning(warning, 100 + LINGER_S)
+        causes.check_warning(warning, 100 + linger_s)
