@@ -208,3 +208,7 @@ def test_operator_unfreezes_a_removed_service_that_holds_up_a_request() -> None:
 @pytest.mark.long
 def test_removed_service_that_cannot_be_stopped_is_the_same_outcome_after_a_restart() -> None:
     assert run_seed(940030050, ScenarioFamily.REQUIRES).violations == ()
+
+
+def test_plan_for_the_end_of_maintenance_may_list_the_steps_of_a_change() -> None:
+    assert run_seed(950000054, ScenarioFamily.OPERATIONS).violations == ()

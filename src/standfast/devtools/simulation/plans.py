@@ -53,10 +53,10 @@ class Plans:
     def show_maintenance_plan(self, state: ClusterState) -> None:
         """Record the plan for the end of maintenance mode, after the nodes have been probed."""
         plan, nodes = plan_maintenance_end(state), {node.name: node.nodeid for node in state.config.nodes}
-        lines = [line.split() for line in plan.actions]
+        lines = [line.partition(": ")[0].split() for line in plan.actions]  # details follow the colon
         self._record(
             ((ServiceName(words[1]), nodes[words[3]]) for words in lines if words[0] in ("stop", "change")),
-            (nodes[words[1].rstrip(":,")] for words in lines if words[0] == "fence"),
+            (nodes[words[1]] for words in lines if words[0] == "fence"),
         )
 
     def _is_predictable(self, state: ClusterState) -> bool:
