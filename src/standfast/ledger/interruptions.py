@@ -26,10 +26,11 @@ from standfast.ledger.service_state import (
     mark_interrupted,
     mark_running,
 )
+from standfast.ledger.split_brain import ServingInstance, follow_serving_instances
 from standfast.ledger.unconfirmed_runs import join_unconfirmed_runs
 from standfast.wire import ledger
 from standfast.wire.reason_encoding import encode_reason
-from standfast.wire.reasons import DAEMON_HUNG, EXPULSIONS, OWNER_LOST, ReasonCode
+from standfast.wire.reasons import DAEMON_HUNG, EXPULSIONS, ReasonCode
 
 MISSED_MS = 10_000  # maximum time until a node failure is detected and logged
 FIRST_CHECK_MS = 2000  # within this time, a new daemon notices that an adopted process is gone
@@ -45,8 +46,11 @@ def find_interruptions(lines: Sequence[ledger.LedgerLine]) -> tuple[Interruption
     """Return the outages of all services, ordered by start time. `lines` must be in order."""
     lines = reorder_delayed_events(lines)
     fold = _OutageTracker(lines)
-    for line in lines:
-        fold.apply_event(line)
+    for event in follow_serving_instances(lines):
+        if isinstance(event, ServingInstance):
+            fold.follow_instance(event.start)
+        else:
+            fold.apply_event(event)
     return add_endpoint_outages(join_unconfirmed_runs(fold.list_outages(), lines), lines)
 
 
@@ -73,7 +77,6 @@ class _OutageTracker:
         self._woke: ledger.LedgerLine | None = None
         self._unwatched: dict[str, int] = {}  # by node: since when its services have been unmonitored
         self._online: set[str] = set()  # nodes whose current daemon has been an active member
-        self._released: dict[str, str] = {}  # by service: the unfenced node that may still run it
         self._alive_ms = 0  # when the cluster is known to have worked before it restarted
 
     def list_outages(self) -> tuple[Interruption, ...]:
@@ -96,7 +99,6 @@ class _OutageTracker:
         """Apply the next event."""
         if not line.told_by:
             self._track_log_continuity(line)
-        self._track_second_instance(line)
         known = self._now.get(line.subject)
         if line.event == "service.migrating" and isinstance(known, ServiceDown):
             return  # a migration does not prove that the service is running
@@ -142,20 +144,15 @@ class _OutageTracker:
             self._apply_node_event(line)
         self._last_ms = line.at_ms
 
-    def _track_second_instance(self, line: ledger.LedgerLine) -> None:
-        """Follow the instance that survives a merge, if a service with requires="quorum" has run on both sides."""
-        former = self._released.get(line.subject)
-        if line.event in DOWN and get_reason(line) == OWNER_LOST:
-            self._released[line.subject] = line.node
-        elif line.event in (ledger.DAEMON_STARTED, "member.online"):
-            self._released = {name: node for name, node in self._released.items() if node != line.subject}
-        elif former == line.node and (line.event in DOWN or line.event == ledger.STOPPED_ALONE):
-            del self._released[line.subject]
-        elif former and line.event == ledger.STOPPED_ALONE and line.node in self._unwatched:
-            # The former owner is alive, because it has reported this node as lost.
-            del self._released[line.subject]
-            if isinstance(self._now.get(line.subject), ServiceUp):
-                self._now[line.subject] = ServiceUp(former, line.at_ms)
+    def follow_instance(self, start: ledger.LedgerLine) -> None:
+        """Continue with the instance of a service that is serving on one side of a split-brain."""
+        known = self._now.get(start.subject)
+        if isinstance(known, ServiceDown) and known.is_assumed and known.begun.source == start.node:
+            self._mark_still_running(start.subject, known, start)
+            return
+        if isinstance(known, ServiceDown) and known.has_run:
+            self._end_outage(known.begun, start, start.at_ms, start.node)
+        self._now[start.subject] = mark_running(known, start)
 
     def _is_overtaken_by_failure(self, known: ServiceDown, line: ledger.LedgerLine) -> bool:
         """Return True if a start or an adoption is logged after the node saw the service fail, and so ends no outage."""

@@ -56,7 +56,7 @@ class LastAliveIndex:
                 self._woke[line.subject].append(line)
             elif line.event == DAEMON_STARTED:
                 self._starts[line.subject].append(line)
-            elif _is_successful_fencing(line):
+            elif is_successful_fencing(line):
                 self._fenced[line.subject].append(line.at_ms)
             elif line.event == "service.starting":
                 self._begun[line.subject].append(line.at_ms)
@@ -158,7 +158,7 @@ class LastAliveIndex:
         return ServiceEndTime(last_ms, max(0, last_ms - alive_ms))
 
 
-def _is_successful_fencing(line: LedgerLine) -> bool:
+def is_successful_fencing(line: LedgerLine) -> bool:
     """Return True if a node was fenced. The cluster records an operator's fencing only after it has missed the node."""
     if line.event == "fence.done":
         return get_fence_outcome(line)[0] not in _UNFENCED

@@ -3,6 +3,8 @@
 During a network partition, each side may record the loss of the other. Only one of these records is correct.
 """
 
+from collections.abc import Iterable, Iterator
+
 from msgspec import Struct
 
 from standfast.wire.ledger import LedgerLine
@@ -49,11 +51,8 @@ class LogContinuityTracker:
 
     def record_node_loss(self, line: LedgerLine) -> None:
         """Record a node loss, and detect two nodes that each reported the other lost."""
-        other = self._lost.setdefault(line.id.partition(".")[0], line)
-        if (
-            other.subject != line.subject
-            and _parse_log_position(other).view != _parse_log_position(line).view
-        ):
+        other = self._lost.setdefault(_get_epoch(line), line)
+        if _is_mutual_loss(other, line):
             self._rivals |= {other.subject: line.subject, line.subject: other.subject}
 
     def pop_wrongly_lost_node(self, joined: str) -> str | None:
@@ -61,9 +60,33 @@ class LogContinuityTracker:
         return self._rivals.pop(joined, None)
 
 
+def find_mutual_losses(lines: Iterable[LedgerLine]) -> Iterator[tuple[LedgerLine, LedgerLine]]:
+    """Yield each pair of events in which two nodes recorded each other as lost."""
+    first_losses: dict[str, LedgerLine] = {}  # by epoch
+    for line in lines:
+        if line.event == "member.lost":
+            first = first_losses.setdefault(_get_epoch(line), line)
+            if _is_mutual_loss(first, line):
+                yield first, line
+
+
+def _is_mutual_loss(first: LedgerLine, second: LedgerLine) -> bool:
+    """Return True if two losses of the same epoch were recorded by different partitions."""
+    return first.subject != second.subject and get_founding_view(first) != get_founding_view(second)
+
+
+def _get_epoch(line: LedgerLine) -> str:
+    return line.id.partition(".")[0]
+
+
 def get_founding_view(line: LedgerLine) -> int:
     """Return the view in which an event's replicated log was started, or 0 for a node-local event."""
     return _parse_log_position(line).view
+
+
+def is_founding_event(line: LedgerLine) -> bool:
+    """Return True if an event is among the first of a replicated log, so its cluster has just been formed."""
+    return 0 < _parse_log_position(line).index <= FOUNDED
 
 
 def is_from_new_log(line: LedgerLine, earlier: LedgerLine) -> bool:

@@ -1,0 +1,239 @@
+"""Follows a service with requires="quorum" through a split-brain of two nodes.
+
+Each node starts the services of the other, so the merged event log describes two instances of one service. The
+service is down only while neither serves. The outage analysis keeps one state per service, so it is shown one
+instance at a time: the events of the other are withheld until the first one ends.
+"""
+
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
+from operator import attrgetter
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from standfast.ledger.last_alive import is_successful_fencing
+from standfast.ledger.line_fields import get_reason
+from standfast.ledger.log_continuity import find_mutual_losses, get_founding_view, is_founding_event
+from standfast.ledger.service_state import DOWN
+from standfast.wire import ledger
+from standfast.wire.ledger import LedgerLine
+from standfast.wire.reasons import OWNER_LOST
+
+_NEVER_MS = 2**63
+_RUNNING = frozenset({"service.started", ledger.STARTED_ALONE, ledger.PARTS_RUN})
+_NOT_RUNNING = DOWN | {
+    "service.starting",
+    ledger.STOPPED_ALONE,
+    ledger.FAILED_ALONE,
+    ledger.PARTS_STOP,
+    ledger.PART_DOWN,
+}
+
+
+class ServingInstance(Struct, frozen=True):
+    """The instance that serves from now on. `start` is the event of its start, dated to the present."""
+
+    start: LedgerLine
+
+
+class _Split(Struct, frozen=True):
+    """A period in which both `nodes` ran on their own. It ends with the last sign of life of `loser`."""
+
+    from_ms: int
+    until_ms: int
+    nodes: tuple[str, ...]
+    loser: str
+    founder: str  # the node that began the split by forming a new cluster, if any
+    stalls: Sequence[LedgerLine]
+
+
+def follow_serving_instances(lines: Sequence[LedgerLine]) -> Iterator[LedgerLine | ServingInstance]:
+    """Yield the events in order, without those of an instance that is redundant because another one serves."""
+    splits = _find_splits(lines)
+    if not splits:
+        yield from lines
+        return
+    splits.reverse()
+    running: dict[str, dict[str, LedgerLine]] = {}  # by service and node: the start of each instance
+    contested: dict[str, _ContestedService] = {}
+    for line in lines:
+        while splits and line.at_ms > splits[-1].until_ms:
+            splits.pop()
+            for service in contested.values():
+                yield from service.end_split()
+            contested.clear()
+        split = splits[-1] if splits and line.at_ms >= splits[-1].from_ms else None
+        if line.event not in _RUNNING and line.event not in _NOT_RUNNING:
+            yield line
+            if line.event == ledger.WOKE:
+                for service in contested.values():
+                    yield from service.resume(line.at_ms)
+            elif _has_lost_instances(line, split):
+                for starts in running.values():
+                    starts.pop(line.subject, None)
+            continue
+        starts = running.setdefault(line.subject, {})
+        if split and line.subject not in contested and _is_contest(line, split, starts):
+            contested[line.subject] = _ContestedService(split, starts)
+        if line.subject in contested:
+            yield from contested[line.subject].apply_event(line)
+            continue
+        yield line
+        starts.clear()
+        if line.event in _RUNNING:
+            starts[line.node] = line
+
+
+def _has_lost_instances(line: LedgerLine, split: _Split | None) -> bool:
+    """Return True if earlier starts on the event's node no longer count: it has rebooted, or reports them again."""
+    if line.event == ledger.DAEMON_STARTED:
+        return line.unsure_ms > 0
+    return line.event == "member.online" and split is not None and line.subject == split.founder
+
+
+def _is_contest(line: LedgerLine, split: _Split, starts: dict[str, LedgerLine]) -> bool:
+    """Return True if one side of a split acts on a service that the other side manages."""
+    return _is_release(line, split) or any(node != line.node and node in split.nodes for node in starts)
+
+
+class _ContestedService:
+    """The instances of a service that both sides of a split manage."""
+
+    def __init__(self, split: _Split, starts: dict[str, LedgerLine]) -> None:
+        self._split = split
+        self._starts = starts  # by node, of the instances that run
+        self._followed: str | None = None  # the node whose instance the outage analysis takes as serving
+        self._withheld: list[LedgerLine] = []  # the other side's events since it last ran the service
+
+    def apply_event(self, line: LedgerLine) -> Iterator[LedgerLine | ServingInstance]:
+        """Yield what an event of either instance means for the service."""
+        if line.event in _RUNNING:
+            self._starts[line.node] = line
+        elif not _is_release(line, self._split):  # the other side cannot know whether the instance has ended
+            self._starts.pop(line.node, None)
+        serving = self._find_serving_node(line.at_ms)
+        if serving is None or (serving == line.node and line.event in _RUNNING):
+            self._followed = serving
+            self._withheld.clear()
+            yield line
+            return
+        if serving != self._followed:
+            yield self._follow(serving, line.at_ms)
+        if line.event in _RUNNING:
+            self._withheld.clear()
+        else:
+            self._withheld.append(line)
+
+    def resume(self, at_ms: int) -> Iterator[ServingInstance]:
+        """End an outage if the node that has resumed from a stall still has its instance."""
+        if self._followed is None and (serving := self._find_serving_node(at_ms)):
+            yield self._follow(serving, at_ms)
+
+    def end_split(self) -> Iterator[LedgerLine | ServingInstance]:
+        """Continue with the state of the service on the side that remains."""
+        at_ms = self._split.until_ms
+        self._starts.pop(self._split.loser, None)
+        if self._followed != self._split.loser:
+            return
+        winner = next(iter(self._starts), None)
+        if winner is None:
+            yield from (replace(line, at_ms=at_ms) for line in self._withheld)
+        else:
+            yield self._follow(winner, at_ms)
+
+    def _find_serving_node(self, at_ms: int) -> str | None:
+        """Return a node that runs the service and is not stalled, preferably the one that is being followed."""
+        stalled = {
+            woke.subject for woke in self._split.stalls if woke.at_ms - woke.silent_ms <= at_ms < woke.at_ms
+        }
+        serving = [node for node in self._starts if node not in stalled]
+        return self._followed if self._followed in serving else next(iter(serving), None)
+
+    def _follow(self, node: str, at_ms: int) -> ServingInstance:
+        self._followed = node
+        self._withheld.clear()
+        return ServingInstance(replace(self._starts[node], at_ms=at_ms))
+
+
+def _is_release(line: LedgerLine, split: _Split) -> bool:
+    """Return True if one side of a split declares a service stopped because it has lost the other."""
+    return line.event in DOWN and line.node in split.nodes and get_reason(line) == OWNER_LOST
+
+
+def _find_splits(lines: Sequence[LedgerLine]) -> list[_Split]:
+    """Return the splits in order: two nodes lost each other, or one formed a cluster while the other had one."""
+    splits = []
+    for first, second in find_mutual_losses(lines):
+        views = {get_founding_view(first): second.subject, get_founding_view(second): first.subject}
+        splits.append(_measure_split(lines, first.at_ms, views))
+    view = former_view = 0
+    awaited: LedgerLine | None = None
+    for line in lines:
+        if (line_view := get_founding_view(line)) not in (0, view):
+            view, former_view = line_view, view
+        if line.event == "fence.awaited" and is_founding_event(line):
+            awaited = line
+        elif awaited and line.event == "member.online" and view == get_founding_view(awaited):
+            if former_view and line.subject != awaited.subject:
+                views = {former_view: awaited.subject, view: line.subject}
+                splits.append(_measure_split(lines, awaited.at_ms, views, founder=line.subject))
+            awaited = None
+    return sorted((split for split in splits if split.until_ms > split.from_ms), key=attrgetter("from_ms"))
+
+
+def _measure_split(
+    lines: Sequence[LedgerLine], from_ms: int, views: dict[int, str], founder: str = ""
+) -> _Split:
+    """Return the split that begins at `from_ms`. `views` maps the replicated log of each side to its node.
+
+    A node that a `founder` did not find may simply be off, so it counts only up to its last sign of life.
+    """
+    nodes = tuple(views.values())
+    alive_ms = dict.fromkeys(nodes, from_ms)
+    ended: set[str] = set()
+    stalls: list[LedgerLine] = []
+    for position in range(bisect_left(lines, from_ms, key=attrgetter("at_ms")), len(lines)):
+        line = lines[position]
+        is_third_node = line.event.startswith("member.") and line.subject not in nodes
+        if is_third_node or (ended and is_founding_event(line)):
+            break
+        author = line.told_by or views.get(get_founding_view(line), "")
+        if line.event == "member.joined":
+            author = next(node for node in nodes if node != line.subject)
+        if line.subject in nodes and line.subject not in ended and _ends_split(line):
+            ended.add(line.subject)
+            heartbeat_ms = _find_last_heartbeat_ms(lines, position)
+            alive_ms[line.subject] = max(alive_ms[line.subject], heartbeat_ms)
+        if author in nodes and author not in ended:
+            alive_ms[author] = line.at_ms
+        if line.event == ledger.WOKE:
+            stalls.append(line)
+        if min(nodes, key=alive_ms.__getitem__) in ended:
+            break
+    else:
+        alive_ms |= {node: _NEVER_MS for node in nodes if node not in ended and founder in ("", node)}
+    loser = min(nodes, key=alive_ms.__getitem__)
+    return _Split(from_ms, alive_ms[loser], nodes, loser, founder, stalls)
+
+
+def _ends_split(line: LedgerLine) -> bool:
+    """Return True if the daemon that the event's subject ran during the split is gone."""
+    return line.event in (ledger.DAEMON_STARTED, "member.joined") or is_successful_fencing(line)
+
+
+def _find_last_heartbeat_ms(lines: Sequence[LedgerLine], position: int) -> int:
+    """Return the last heartbeat of the daemon whose end the event at `position` reports, or 0 if it is unknown.
+
+    The node's next daemon records that heartbeat when it starts.
+    """
+    end = lines[position]
+    for line in (lines[later] for later in range(position, len(lines))):
+        if line.subject != end.subject:
+            continue
+        if line.event == ledger.DAEMON_STARTED:
+            absent_ms = line.silent_ms + line.unsure_ms if line.unsure_ms else line.took_ms
+            return min(line.at_ms - absent_ms, end.at_ms) if absent_ms else 0
+        if line.event == "member.joined":
+            break
+    return 0
