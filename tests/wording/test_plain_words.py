@@ -31,7 +31,7 @@ from standfast.ledger.report import OperatorAction
 from standfast.messages.instance_names import shorten_names
 from standfast.node.debug_start import AgentCallFormatter
 from standfast.operations.services.refusal_text import explain_refusal
-from standfast.operations.services.service_operation import ServiceOperation
+from standfast.operations.services.service_operation import ServiceOperation, describe_failure
 from standfast.wire.control.config_plan import Dependent, Plan, ServicePlan, StartObstacle
 from standfast.wire.control.protocol import ServiceOperationResult
 from standfast.wire.operations import Code, Operation
@@ -179,6 +179,14 @@ def test_refusal_has_one_cause_and_one_remedy(case, operation, code, start, reme
         "standfast service "
     )
     assert (cause[: len(start)], command) == (start, f"{remedy} db")
+
+
+def test_decision_that_too_few_nodes_have_stored_is_not_called_a_refusal():
+    request = ServiceOperation(operation=Operation.DISABLE, service="service:db")
+    answer = ServiceOperationResult(code=Code.FAIL, text="it may not hold", not_durable=True)
+    effect = "the request has taken effect, but it may not hold"
+    assert explain_refusal(request, answer, get_status(play(*CASES["frozen"][0]))) == f"db: {effect}"
+    assert describe_failure(answer) == f"Failure: {effect}"
 
 
 @pytest.mark.parametrize("case", CASES)

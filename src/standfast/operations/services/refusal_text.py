@@ -8,7 +8,11 @@ from standfast.conf.instances import get_configured_name, get_copy_node, make_co
 from standfast.ids import ServiceName
 from standfast.messages.instance_names import label_instance, label_instance_on_node
 from standfast.operations.services.selection import find_unfreeze_command, select_services
-from standfast.operations.services.service_operation import ServiceOperation, describe_failure
+from standfast.operations.services.service_operation import (
+    ServiceOperation,
+    describe_failure,
+    describe_unstored_decision,
+)
 from standfast.wire.bans import list_bans
 from standfast.wire.control.protocol import ServiceOperationResult, ServiceStatus, Status
 from standfast.wire.health import CauseKind
@@ -21,6 +25,8 @@ _VERBS = {Operation.RELOCATE: "move", Operation.CONVALESCE: "repair", Operation.
 def explain_refusal(request: ServiceOperation, answer: ServiceOperationResult, status: Status) -> str:
     """Return the message for a request that has failed. `status` is from after the answer."""
     name, rows = label_instance(request.service), select_services(assess_status(status), [request.service])
+    if answer.not_durable:
+        return f"{name}: {describe_unstored_decision(answer)}"
     if answer.code is Code.FROZEN and (frozen := [one.name for one in rows if one.frozen]):
         subject = request.service if len(frozen) == len(rows) else frozen[0]
         return f"{label_instance(subject)} is frozen; first run: {find_unfreeze_command(status, subject)}"

@@ -139,8 +139,15 @@ def is_success(answer: ServiceAnswer) -> bool:
     return answer.code in {Code.SUCCESS, Code.RUNNING}
 
 
+def describe_unstored_decision(answer: ServiceOperationResult) -> str:
+    """Return the message for an operation that fails only because too few nodes have stored it."""
+    return f"the request has taken effect, but {answer.text}"
+
+
 def describe_failure(answer: ServiceAnswer) -> str:
     """Return the message for an operation that has failed."""
     if isinstance(answer, Failure):
         return answer.text
+    if answer.not_durable:
+        return f"{RESULTS[answer.code]}: {describe_unstored_decision(answer)}"
     return f"{RESULTS[answer.code]}: {answer.text}" if answer.text else RESULTS[answer.code]
