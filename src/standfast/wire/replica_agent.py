@@ -11,6 +11,7 @@ from msgspec import Meta, Struct
 
 ORDER_VARIABLE = "STANDFAST_REPLICA_ORDER"
 REPORT_PREFIX = "replica-report: "
+RESEED_COMMAND = "standfast replica reseed SERVICE NODE"  # in a report, the daemon fills in both names
 BRANCHES_MAX = 32
 SLOTS_MAX = 50  # the first ones by name are reported
 CONDITIONS_MAX = 8  # further ones in a report are ignored

@@ -19,6 +19,7 @@ Source: the PostgreSQL sources, InitWalRecovery in xlogrecovery.c and StartupXLO
 
 from standfast.agents.postgresql.instance import FileTimes, Following, Instance
 from standfast.agents.postgresql.observation import read_newest_history
+from standfast.wire.replica_agent import RESEED_COMMAND
 
 
 def has_left_recovery(instance: Instance) -> bool:
@@ -41,7 +42,7 @@ def describe_left_recovery(instance: Instance) -> str:
     """Return the problem of a copy for which `has_left_recovery` is true, with its remedy."""
     return (
         f"{instance.data} may have diverged: it was started without standby.signal, or with a new one; "
-        "to move these data aside and copy the primary's, run: standfast replica reseed SERVICE NODE"
+        f"to move these data aside and copy the primary's, run: {RESEED_COMMAND}"
     )
 
 

@@ -25,7 +25,7 @@ from standfast.agents.postgresql.timelines import History, Rejoin, choose_rejoin
 from standfast.agents.servers import server_process
 from standfast.linux.waiting import wait_until
 from standfast.wire.postgresql_names import derive_standby_name
-from standfast.wire.replica_agent import BRANCHES_MAX, ReplicaReport, ReplicaState
+from standfast.wire.replica_agent import BRANCHES_MAX, RESEED_COMMAND, ReplicaReport, ReplicaState
 
 RETRY_S = 15.0  # pause after a failed seed
 FULL_S = 30.0  # how long a rewind waits for a free connection before a seed takes its place
@@ -39,9 +39,9 @@ DETACH_S_MAX = 0.5  # wait for a reload, so that the first report of an election
 def describe_unknown_data(instance: Instance) -> str:
     """Return why the data directory must be left alone, or "" if it is empty or may hold the cluster's database."""
     identity, wanted = instance.read_control_file().identity, instance.order.identity
-    remedy = "move it away, or run: standfast replica reseed"
+    remedy = f"move it away, or run: {RESEED_COMMAND}"
     if wanted and identity != wanted and instance.has_recorded_lineage():
-        return f"{instance.data} holds data that a restore has replaced; unless a seed begins, run: standfast replica reseed"
+        return f"{instance.data} holds data that a restore has replaced; unless a seed begins, run: {RESEED_COMMAND}"
     if identity and wanted and identity != wanted:
         return f"{instance.data} holds another database (system identifier {identity}); {remedy}"
     if not identity and not instance.is_empty():

@@ -22,6 +22,7 @@ from standfast.linux.block_device import DiskError, read_signatures
 from standfast.wire.replica_agent import (
     ORDER_VARIABLE,
     REPORT_PREFIX,
+    RESEED_COMMAND,
     ReplicaOrder,
     ReplicaReport,
     ReplicaState,
@@ -97,7 +98,7 @@ def _bring_up(copy: DrbdCopy, env: Mapping[str, str]) -> bool:
 def _describe_missing_metadata(copy: DrbdCopy) -> str:
     return (
         _describe_foreign_data(copy)
-        or f"a disk of {copy.name} has no DRBD metadata; overwrite it with: standfast replica reseed"
+        or f"a disk of {copy.name} has no DRBD metadata; overwrite it with: {RESEED_COMMAND}"
     )
 
 

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.replicas.replica_set import ReplicaSet
 from standfast.wire.replica_agent import (
+    RESEED_COMMAND,
     ConditionKind,
     ReplicaCondition,
     ReplicaOrder,
@@ -77,7 +78,7 @@ def find_lagging_condition(progress: CatchUp, report: ReplicaReport, now_s: floa
         remedy = "check its disk and network, or raise max_lag"
     else:
         text = report.problem or f"it has made no progress for {minutes} minutes in the state {report.state}"
-        remedy = "fix the cause, or run: standfast replica reseed"
+        remedy = f"fix the cause, or run: {RESEED_COMMAND}"
     return ReplicaCondition(kind=ConditionKind.LAGGING, text=text, remedy=remedy)
 
 

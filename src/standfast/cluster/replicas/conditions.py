@@ -12,6 +12,7 @@ from standfast.cluster.replicas.promotion_rule import Reports
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported
 from standfast.conf.policy_model import Replication
 from standfast.wire.replica_agent import (
+    RESEED_COMMAND,
     ConditionKind,
     ReplicaCondition,
     ReplicaReport,
@@ -53,6 +54,20 @@ def track_conditions(
     notes = [one.text for one in lasting if report.history and one.text not in report.problem]
     problem = "; ".join(filter(None, (report.problem, *notes)))
     return replace(report, conditions=lasting, problem=problem), dict(onsets)
+
+
+def complete_reseed_commands(report: ReplicaReport, clone: str, node: str) -> ReplicaReport:
+    """Return a report whose remedies name the clone and the node to reseed. An agent does not know its clone's name."""
+    command = f"standfast replica reseed {clone.removeprefix('service:')} {node}"
+
+    def complete(text: str) -> str:
+        return text.replace(RESEED_COMMAND, command)
+
+    conditions = tuple(
+        replace(condition, text=complete(condition.text), remedy=complete(condition.remedy))
+        for condition in report.conditions
+    )
+    return replace(report, problem=complete(report.problem), conditions=conditions)
 
 
 def find_promotion_blocker(report: ReplicaReport) -> ReplicaCondition | None:

@@ -5,11 +5,12 @@ import pytest
 from standfast.cluster.replicas.conditions import (
     UNRESPONSIVE_S,
     Onset,
+    complete_reseed_commands,
     select_fastest_candidates,
     select_slot_holders,
     track_conditions,
 )
-from standfast.wire.replica_agent import ReplicaCondition, ReplicaReport, ReplicaState
+from standfast.wire.replica_agent import RESEED_COMMAND, ReplicaCondition, ReplicaReport, ReplicaState
 
 BLOCKED = (ReplicaCondition(kind="blocked", text="a query blocks it", prevents_promotion=True),)
 
@@ -28,6 +29,16 @@ def test_unknown_state_becomes_a_condition_only_if_it_lasts():
     unknown, known = ReplicaReport(problem="no login"), ReplicaReport(state=ReplicaState.PRIMARY)
     assert track_reports(known, unknown, unknown) == [("unresponsive", "no login", 101)]
     assert track_reports(unknown, known, unknown) == []
+
+
+def test_reseed_remedy_names_the_clone_and_the_node():
+    text = f"run: {RESEED_COMMAND}"
+    report = ReplicaReport(
+        problem=text, conditions=(ReplicaCondition(kind="lagging", text=text, remedy=text),)
+    )
+    report = complete_reseed_commands(report, "service:db", "node2")
+    (condition,) = report.conditions
+    assert {report.problem, condition.text, condition.remedy} == {"run: standfast replica reseed db node2"}
 
 
 def test_lack_of_progress_is_a_condition_only_if_no_other_one_explains_it():

@@ -14,7 +14,7 @@ from standfast.cluster.replicas.catch_up import (
     track_catch_up,
 )
 from standfast.cluster.replicas.clone_view import CloneView
-from standfast.cluster.replicas.conditions import Onset, track_conditions
+from standfast.cluster.replicas.conditions import Onset, complete_reseed_commands, track_conditions
 from standfast.cluster.replicas.orders import Assignment, build_assignment, build_order, is_report_final
 from standfast.cluster.replicas.replica_set import ReplicaReported
 from standfast.cluster.replication.replica import cluster_now_ms
@@ -131,7 +131,7 @@ class ReplicaDriver:
         progress = self._catch_ups[name] = track_catch_up(self._catch_ups[name], report, backlog, now.local_s)
         lagging = find_lagging_condition(progress, report, now.local_s)
         report, self._onsets[name] = track_conditions(report, self._onsets[name], now, lagging)
-        return report
+        return complete_reseed_commands(report, name, assignment.order.node)
 
     def _submit_report(self, name: ServiceName, assignment: Assignment, report: ReplicaReport) -> None:
         order, now_s = assignment.order, self._loop.time()
