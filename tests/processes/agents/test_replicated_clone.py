@@ -93,5 +93,5 @@ def test_seed_switchover_reseed_and_forced_promotion() -> None:
         cluster.run("node2", f"rmdir {store}")
         wait_for_status(cluster, "node2", "No primary: waiting for node1")
         assert not cluster.find_primaries("db")
-        cluster.run("node2", f"standfast {force}")
+        assert "node2 is chosen as the primary" in cluster.run("node2", f"standfast {force}")
         assert cluster.wait_for_primary("db") == "node2"

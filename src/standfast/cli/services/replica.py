@@ -81,7 +81,7 @@ def _force_promotion(args: Invocation) -> int:
         f"Every write that {args.node} lacks will be LOST, even if it was acknowledged.\n"
         "The other copies will be rewound to match it, including those that return later (DRBD: after a reseed)."
     )
-    result = f"The copy on {args.node} is now eligible for promotion; see: {PROGRAM} status"
+    result = f"The copy on {args.node} is chosen as the primary; follow its promotion with: {PROGRAM} status"
     return _change_copy(args, ReplicaAction.FORCE, risk, result)
 
 
