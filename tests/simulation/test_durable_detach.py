@@ -11,6 +11,7 @@ from standfast.cluster.config.update_policy import _decide_activation, _describe
 from standfast.cluster.entry import Request
 from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.forecast.failure_forecast import forecast_node_failure
+from standfast.cluster.forecast.request_forecast import forecast_request
 from standfast.cluster.replicas.availability import list_irreplaceable_nodes
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.deposed_primaries import list_unfenced_primaries, may_be_deposed
@@ -412,6 +413,17 @@ def test_running_database_is_renamed_as_its_plan_says():
         ),
     )
     assert list(run_and_sample(world).replicas) == ["service:other"]
+
+
+@pytest.mark.parametrize("has_every_write", [False, True])
+def test_plan_of_a_rename_promotes_only_if_a_remaining_copy_has_every_write(has_every_write):
+    world = build_world((0, KillDaemon(1, LATE)), nosync=() if has_every_write else ("node2", "node3"))
+    state = run_and_sample(world)
+    config = rename_database(state.config)
+    request = ConfigRequest(id="plan", asked_by=2, document=repr(config), cluster=config)
+    started = {action.service for action in forecast_request(state, request, {}, {}).actions}
+    assert "copy:other@node2" in started
+    assert ("primary:other" in started) == has_every_write
 
 
 def build_stale_cluster():

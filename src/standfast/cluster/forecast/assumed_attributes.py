@@ -4,11 +4,13 @@ from collections.abc import Iterable, Iterator
 
 from standfast.cluster.attributes.facts import write_attribute
 from standfast.cluster.attributes.values import list_attributes, list_lasting_attributes
+from standfast.cluster.config.renames import find_renames
 from standfast.cluster.state import ClusterState
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.services.clones.promotion_score import index_score_attributes
 from standfast.wire.attributes import AttributeKind, NodeAttribute
+from standfast.wire.protocol_versions import RENAMED_RECORDS_SINCE
 
 
 def list_assumed_attributes(config: Cluster, known: Iterable[NodeAttribute]) -> Iterator[NodeAttribute]:
@@ -25,10 +27,22 @@ def list_assumed_attributes(config: Cluster, known: Iterable[NodeAttribute]) -> 
 def assume_new_attributes(state: ClusterState, new: Cluster) -> ClusterState:
     """Return the state with assumed values for the health checks and primaries that a configuration adds."""
     existing = {one.name for one in list_assumed_attributes(state.config, ())}
+    unassumed = existing.union(_list_scores_without_candidate(state, new))
     for attribute in list_assumed_attributes(new, list_attributes(state)):
-        if attribute.name not in existing:
+        if attribute.name not in unassumed:
             state = write_attribute(state, attribute)
     return state
+
+
+def _list_scores_without_candidate(state: ClusterState, new: Cluster) -> Iterator[str]:
+    """Yield the score attributes of the renamed clones that have no promotable copy. A rename does not give them one."""
+    waiting = {
+        name for name, replicas in state.replicas.items() if replicas.is_electing and not replicas.scores
+    }
+    if waiting and state.protocol >= RENAMED_RECORDS_SINCE:
+        for old_name, new_name in find_renames(state.config, new).items():
+            if old_name in waiting:
+                yield from index_score_attributes(new.rm).get(new_name, ())
 
 
 def assume_scores(state: ClusterState, names: Iterable[str], nodeid: NodeId) -> ClusterState:
