@@ -142,3 +142,31 @@ def test_lone_node_warns_of_its_changes_and_does_not_strand_its_address(rig: Rig
         answer = run(command)
         assert "only vapp1 has stored this change" in answer
         assert not answer.endswith("FAILED")
+
+
+def test_end_of_maintenance_warns_of_the_pending_offer_and_reports_the_update_that_it_replaces(
+    rig: Rig,
+) -> None:
+    def run(node: str, command: str) -> str:
+        return " ".join(rig.shell(node, f"standfast {command} 2>&1 || echo FAILED").split())
+
+    def edit_alone(node: str, *hooks: str) -> None:
+        eventually(lambda: (status := rig.status(node)) is not None and status.quorate)
+        (peer,) = rig.others(node)
+        eventually(lambda: "FAILED" not in run(node, f"fence confirm {peer} --yes"))
+        for hook in hooks:
+            answer = run(node, f"resource add vip hook name={hook} after_start=/bin/true --yes")
+            assert f"only {node} has stored this change" in answer
+
+    eventually(lambda: all(is_settled(rig, name) for name in NAMES))
+    rig.lab.kill("vapp1")
+    edit_alone("vapp2", "first", "second")
+    rig.lab.kill("vapp2")
+    rig.lab.power_on("vapp1")
+    edit_alone("vapp1", "rival")
+    assert "FAILED" not in run("vapp1", "cluster maintenance on")
+    rig.lab.power_on("vapp2")
+    eventually(lambda: "version 3 is not active yet" in run("vapp1", "status"))
+
+    assert "configuration of vapp2 is activated afterwards" in run("vapp1", "cluster maintenance off --yes")
+    eventually(lambda: "version 2 was replaced" in run("vapp1", "status"))
