@@ -46,7 +46,7 @@ class Causes:
         self._cut_links.clear()
         self.has_ended_standby = False
         for (check, node), until_s in self._warnings.items():
-            linger_s = LINGER_S + LOSS_WINDOW_S if check == Check.NETWORK else LINGER_S
+            linger_s = LINGER_S + LOSS_WINDOW_S if check in (Check.NETWORK, Check.NETWORK_PATH) else LINGER_S
             self._warnings[check, node] = min(until_s, now_s + linger_s)
 
     def note_partition(self) -> None:

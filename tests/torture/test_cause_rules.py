@@ -150,7 +150,9 @@ def test_warning_needs_a_fault_of_its_kind_and_place(
         create_causes(THREE, history).check_warning(HealthWarning(node="n2", check=check, text=text), 0)
 
 
-@pytest.mark.parametrize(("check", "linger_s"), [("clock", LINGER_S), ("network", LOSS_WINDOW_S + LINGER_S)])
+@pytest.mark.parametrize(
+    ("check", "linger_s"), [("clock", LINGER_S), ("network-path", LOSS_WINDOW_S + LINGER_S)]
+)
 def test_warning_must_end_soon_after_its_round(check: str, linger_s: int) -> None:
     causes, warning = create_causes(TWO), HealthWarning(node="n1", check=check, text="it is wrong")
     causes.allow_warnings((check,), ("n1",))
