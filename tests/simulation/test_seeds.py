@@ -212,3 +212,8 @@ def test_removed_service_that_cannot_be_stopped_is_the_same_outcome_after_a_rest
 
 def test_plan_for_the_end_of_maintenance_may_list_the_steps_of_a_change() -> None:
     assert run_seed(950000054, ScenarioFamily.OPERATIONS).violations == ()
+
+
+@pytest.mark.long
+def test_warning_about_a_stop_that_fails_in_a_merge_is_no_false_alarm() -> None:
+    assert run_seed(953000016, ScenarioFamily.DETACH).violations == ()

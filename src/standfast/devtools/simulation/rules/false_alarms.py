@@ -53,6 +53,8 @@ class FalseAlarm(InstanceRule):
         self._now_ms = step.at_ms
         if isinstance(step, steps.ServiceActionEnded) and step.start:
             self._started_ms[get_configured_name(step.service)] = step.at_ms
+        if isinstance(step, steps.ServiceActionEnded) and not (step.start or step.ok):
+            self._events[f"node{step.nodeid}"].add("failed stop")
         if isinstance(step, steps.OperatorRequestSent | steps.AttributeChanged):
             self._events[""].add("change")
         match step:
@@ -156,6 +158,8 @@ class FalseAlarm(InstanceRule):
                 return is_node_lost and {"update", "requires quorum"} <= self._events[""]
             case "second-instance":
                 return {"maintenance on", "requires quorum"} <= self._events[""]
+            case "failed-stop":
+                return "failed stop" in events and "requires quorum" in self._events[""]
             case "handover":
                 return "update" in self._events[""]
             case "store" | "health":

@@ -197,6 +197,24 @@ def test_warning_needs_each_of_its_conditions(topic, conditions):
         assert "without a cause" in find_violation("A1", (*chain(*others), shown))
 
 
+FAILED_STOP = steps.ServiceActionEnded(2, B, OTHER, start=False, ok=False)
+
+
+@pytest.mark.parametrize(("history", "has_cause"), [
+    ((FLOATING, FAILED_STOP), True),
+    ((FAILED_STOP,), False),
+    ((FLOATING, replace(FAILED_STOP, nodeid=C)), False),
+    ((FLOATING, replace(FAILED_STOP, ok=True)), False),
+    ((FLOATING, replace(FAILED_STOP, start=True)), False),
+])  # fmt: skip
+def test_warning_about_an_unstopped_service_needs_a_failed_stop_on_that_node(history, has_cause):
+    problem = Problem(
+        severity=Severity.DANGER, text="", place=Place("nodes"), key="failed-stop:node2", subjects=("node2",)
+    )
+
+    assert (find_violation("A1", (*history, steps.ProblemsShown(9_000, A, (problem,)))) == "") == has_cause
+
+
 @pytest.mark.parametrize(("kind", "subject", "cause", "other_event"), [
     ("node-lost", "node3", C_ISOLATED, (steps.PowerOff(2, B),)),
     ("node-offline", "node2", (steps.PowerOff(2, B),), B_REBOOTED),
