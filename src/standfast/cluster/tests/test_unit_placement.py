@@ -272,6 +272,27 @@ def test_follower_stays_while_its_leader_restarts_in_place(db, event):
     assert cluster.placed["web"] == 1
 
 
+def define_following_clone(leader_copies):
+    return (
+        f'<clone copies="{leader_copies}"><service name="db" recovery="relocate"/></clone>',
+        f'<clone copies="all">{define("web", WITH_DB)}</clone>',
+    )
+
+
+def test_following_copy_stays_while_a_leader_without_a_spare_is_recovered():
+    cluster = ConstrainedCluster(*define_following_clone("all"))
+    assert "copy:web@node1" not in cluster.tell("check copy:db@node1 failed")
+    assert cluster.state.service("copy:web@node1").owner == 1
+
+
+@pytest.mark.parametrize(("copies", "faults"), [("2", ()), ("all", ("start_fails copy:db@node1 1",))])
+def test_following_copy_stops_if_its_leader_does_not_come_back(copies, faults):
+    cluster = ConstrainedCluster(*define_following_clone(copies))
+    assert cluster.state.service("copy:web@node1").owner == 1
+    cluster.tell(*faults, "check copy:db@node1 failed")
+    assert cluster.state.service("copy:web@node1").owner is None
+
+
 def test_follower_leaves_a_copy_whose_restart_fails_and_returns_only_when_it_has_started():
     cluster = ConstrainedCluster(define_domain(1, 2), CLONE, define("web", WITH_DB, options='domain="d"'))
     cluster.tell("start_fails copy:db@node1 1", "check copy:db@node1 failed")

@@ -11,7 +11,9 @@ from typing import assert_never
 
 from msgspec.structs import replace
 
+from standfast.conf.instances import is_copy
 from standfast.conf.model import Service
+from standfast.conf.policy_model import Role
 from standfast.ids import NodeId, ServiceName
 from standfast.services.clones.copy_set import CopySet
 from standfast.services.clones.planner import decide_copy
@@ -457,7 +459,7 @@ def _reason_to_stop(
 def _is_eviction_deferred(service: Service, owner: NodeId, cause: Reason, context: SchedulerContext) -> bool:
     """Return True if a service stays although its node fails a requirement, because a stop would gain nothing yet."""
     if cause.code is ReasonCode.NEEDS_COLOCATION:
-        return _awaits_new_leader(service, context)
+        return _awaits_new_leader(service, context) or _awaits_recovering_copy(service, owner, context)
     if cause.code in _EXCLUSIONS and context.locked:
         return True
     if cause.code not in (*_EXCLUSIONS, ReasonCode.NEEDS_ATTRIBUTE):
@@ -477,6 +479,27 @@ def _awaits_new_leader(service: Service, context: SchedulerContext) -> bool:
         r.is_new and r.state is ServiceState.STOPPED and context.reachable.issuperset(r.may_run_on)
         for rule in counts.rules.units[service.name].leaders
         for r in counts.targets.list_records(counts.get_record, rule.service, rule.role)
+    )
+
+
+def _awaits_recovering_copy(service: Service, owner: NodeId, context: SchedulerContext) -> bool:
+    """Return True for a copy without a spare, while the copy that it follows is being recovered.
+
+    Even with recovery="relocate", that leader restarts in place unless a spare replaces it. Other followers leave at
+    once to serve elsewhere, but nothing can replace this one.
+    """
+    if not is_copy(service.name) or CopySet(service.name, context).has_spares:
+        return False
+    counts = get_counts(context.placement)
+    return any(
+        leader.pinned_to == owner
+        and leader.state in (ServiceState.RECOVERABLE, ServiceState.RECOVERING, ServiceState.STOPPED)
+        and leader.intent is not None
+        and leader.intent.goal is Goal.RECOVER
+        and not leader.intent.tried
+        for rule in counts.rules.units[service.name].leaders
+        if rule.role is Role.ANY
+        for leader in counts.targets.list_records(counts.get_record, rule.service, rule.role)
     )
 
 
