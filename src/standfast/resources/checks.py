@@ -78,6 +78,23 @@ def create_check_schedule(root: ResourceNode, now_ms: int, *, round_ms: int) -> 
     )
 
 
+def continue_check_schedule(earlier: StatusCheckSchedule, fresh: StatusCheckSchedule) -> StatusCheckSchedule:
+    """Return the checks of `fresh` with the timing of `earlier`, for a service that ran throughout an operation.
+
+    Otherwise each operation would postpone every check by up to its interval. A new check counts from the latest
+    round, so that it is not late either.
+    """
+    round_at_ms = fresh.started_ms - (fresh.started_ms - earlier.started_ms) % fresh.round_ms
+    last_ms = {(timer.key, timer.depth): timer.last_ms for timer in earlier.timers}
+    timers = tuple(
+        structs.replace(timer, last_ms=last_ms.get((timer.key, timer.depth), round_at_ms))
+        for timer in fresh.timers
+    )
+    return structs.replace(
+        fresh, started_ms=earlier.started_ms, last_round_ms=earlier.last_round_ms, timers=timers
+    )
+
+
 def find_due_checks(schedule: StatusCheckSchedule, now_ms: int) -> tuple[DueCheck, ...]:
     """Return the deepest due check of each resource, in resource order."""
     deepest: dict[ResourceKey, int] = {}

@@ -68,6 +68,9 @@ class StatusMonitor:
         self._recovery = recovery
         self._loop = asyncio.get_running_loop()
         self._schedule: checks.StatusCheckSchedule | None = None
+        self._suspended: checks.StatusCheckSchedule | None = (
+            None  # while the service runs through an operation
+        )
         self._timer: asyncio.TimerHandle | None = None
         self._round: asyncio.Task[None] | None = None
         self._cancel_round: asyncio.Future[None] = self._loop.create_future()
@@ -78,6 +81,9 @@ class StatusMonitor:
         """Mark the service as started and begin monitoring it."""
         self._runner.tree.set_phase(TreePhase.STARTED)
         self._schedule = self._create_schedule()
+        if self._suspended is not None:
+            self._schedule = checks.continue_check_schedule(self._suspended, self._schedule)
+            self._suspended = None
         self._immediate_checks = set()
         self.backoff.record_start()
         if not self._space_wait.keys:
@@ -127,11 +133,12 @@ class StatusMonitor:
         """Stop monitoring. A round in progress gets ROUND_GRACE_S to finish.
 
         Pass `cancel` if the service must keep running. An in-place restart is then awaited until that future is done,
-        so that nothing stays half-started. Return the outcome of that restart.
+        so that nothing stays half-started. Return the outcome of that restart. The checks keep their due times.
         """
         self._restart_outcome = SUCCEEDED
         if self._schedule is not None:
             self.unwatched_ms = self._now_ms()
+        self._suspended = None if cancel is None else self._schedule
         self._schedule = None
         self.exit_watch.stop()
         if self._subtree_timer is not None:
