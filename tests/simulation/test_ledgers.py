@@ -50,6 +50,22 @@ def judged(world: World) -> Verdict:
     return check_outages_reported(world.chronicle, world.ledgers.merged_log(), world.time.now_ms)
 
 
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(15, id="crash while the daemon is down"),
+        pytest.param(40, id="crash before an update that removes a resource"),
+        pytest.param(61, id="crash before an update that stops nothing"),
+    ],
+)
+def test_report_is_accurate_for_services_that_require_only_quorum(seed: int) -> None:
+    world = World(draw_family_scenario(seed, ScenarioFamily.REQUIRES))
+    world.ledgers.is_kept = True
+
+    assert run_world(world).violations == ()
+    assert judged(world).because == ""
+
+
 def test_every_interruption_is_told_with_its_length_and_none_that_was_none(worlds: list[World]) -> None:
     wrong = [(world.scenario, because) for world in worlds if (because := judged(world).because)]
 

@@ -30,7 +30,7 @@ from standfast.ledger.split_brain import ServingInstance, follow_serving_instanc
 from standfast.ledger.unconfirmed_runs import join_unconfirmed_runs
 from standfast.wire import ledger
 from standfast.wire.reason_encoding import encode_reason
-from standfast.wire.reasons import DAEMON_HUNG, EXPULSIONS, ReasonCode
+from standfast.wire.reasons import DAEMON_HUNG, EXPULSIONS, OWNER_LOST, ReasonCode
 
 MISSED_MS = 10_000  # maximum time until a node failure is detected and logged
 FIRST_CHECK_MS = 2000  # within this time, a new daemon notices that an adopted process is gone
@@ -65,6 +65,7 @@ class _OutageTracker:
         self._now: dict[str, State] = {}
         self._successors: dict[str, str] = {}  # the new names of renamed services
         self._daemon_start_ms: dict[str, int] = {}
+        self._daemon_exit_ms: dict[str, int] = {}  # by node, until its next daemon has probed the services
         self._adopted_ms: dict[str, tuple[int, int]] = {}  # by service: when last watched, and when adopted
         self._killed_ms: dict[str, int] = {}  # by node: when its daemon killed its services
         self._maintenance = find_maintenance_periods(lines)
@@ -77,6 +78,7 @@ class _OutageTracker:
         self._woke: ledger.LedgerLine | None = None
         self._unwatched: dict[str, int] = {}  # by node: since when its services have been unmonitored
         self._online: set[str] = set()  # nodes whose current daemon has been an active member
+        self._released: dict[str, set[str]] = {}  # by lost, unfenced node: the services it may still run
         self._alive_ms = 0  # when the cluster is known to have worked before it restarted
 
     def list_outages(self) -> tuple[Interruption, ...]:
@@ -106,7 +108,9 @@ class _OutageTracker:
             return
         if line.event in UP or (line.event in _LOCAL_UP_EVENTS and isinstance(known, ServiceDown)):
             if isinstance(known, ServiceDown) and known.has_run:
-                self._end_outage(known.begun, line, line.at_ms, line.node)
+                self._end_outage(
+                    self._allow_for_released_instance(known.begun, line), line, line.at_ms, line.node
+                )
             elif isinstance(known, ServiceUp) and known.held is not None and line.event == "service.started":
                 end = ServiceEndTime(
                     line.at_ms, line.at_ms - known.held.at_ms + known.held.silent_ms + known.held.unsure_ms
@@ -142,7 +146,24 @@ class _OutageTracker:
                 )
         else:
             self._apply_node_event(line)
+        self._track_released_instances(line)
         self._last_ms = line.at_ms
+
+    def _track_released_instances(self, line: ledger.LedgerLine) -> None:
+        """Remember each service with requires="quorum" that was declared stopped on a node that may still run it."""
+        if line.event in DOWN and get_reason(line) == OWNER_LOST:
+            self._released.setdefault(line.node, set()).add(line.subject)
+        elif line.event == ledger.DAEMON_STARTED and line.unsure_ms:  # the machine has rebooted
+            self._released.pop(line.subject, None)
+        elif line.node in self._released and line.event.startswith(("service.", ledger.STOPPED_ALONE)):
+            self._released[line.node].discard(line.subject)
+
+    def _allow_for_released_instance(self, begun: Interruption, end: ledger.LedgerLine) -> Interruption:
+        """Mark a whole outage as uncertain if it ends with the discovery of an instance that was never stopped."""
+        is_released = end.subject in self._released.get(end.node, ())
+        if is_released and end.node != begun.source and get_reason(end).code is ReasonCode.FOUND_RUNNING:
+            return replace(begun, less_ms=end.at_ms - begun.from_ms)
+        return begun
 
     def follow_instance(self, start: ledger.LedgerLine) -> None:
         """Continue with the instance of a service that is serving on one side of a split-brain."""
@@ -366,6 +387,7 @@ class _OutageTracker:
         self._daemon_start_ms[line.subject] = line.at_ms
         self._killed_ms.pop(line.subject, None)
         since_ms = line.at_ms - line.took_ms if line.took_ms else self._last_ms
+        self._daemon_exit_ms.setdefault(line.subject, since_ms)
         if line.subject in self._online:
             self._online.discard(line.subject)
             self._alive_ms = max(self._alive_ms, since_ms)
@@ -375,9 +397,11 @@ class _OutageTracker:
 
     def _apply_probe_results(self, line: ledger.LedgerLine) -> None:
         """Update a node's services after its daemon has probed them and reported the result."""
+        exit_ms = self._daemon_exit_ms.pop(line.subject, None)  # for services that were presumed down
         for service, state in self._list_services_on(line.subject):
-            if state.unseen_ms is not None:
-                self._adopted_ms[service] = state.unseen_ms, line.at_ms
+            watched_ms = exit_ms if state.unseen_ms is None else state.unseen_ms
+            if watched_ms is not None:
+                self._adopted_ms[service] = watched_ms, line.at_ms
             if (place := (_get_log_entry_id(line), service)) in self._gone or place in self._found:
                 continue
             if state.is_recorded:
