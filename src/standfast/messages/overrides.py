@@ -77,6 +77,19 @@ def describe_permanent_leave() -> Override:
     )
 
 
+def describe_outdated_leases(absent: Sequence[str]) -> Override:
+    """Return the override for watchdog settings that were changed while these nodes were absent."""
+    names = ", ".join(absent)
+    return Override(
+        key="outdated-leases",
+        state=f"{names} missed a change of the watchdog settings, and could get quorum from the quorum device",
+        promise=f"keep {names} off until the running nodes can be reached from there",
+        risk=RUNS_TWICE,
+        ending=f"to pass the change on, run: standfast node start {absent[0]}",
+        nodes=tuple(absent),
+    )
+
+
 def describe_forced_start(name: str, node: str = "") -> Override:
     """Return the override for a service or resource that --force starts on `node`, by default this one."""
     where = node or "this node"

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from standfast.cluster.explanation.cman_status import compute_current_votes
 from standfast.cluster.participant import Participant
 from standfast.cluster.state import ClusterState
+from standfast.cluster.store.outdated_leases import list_nodes_with_outdated_leases
 from standfast.conf.corosync.quorum import compute_expected_votes, compute_quorum
 from standfast.conf.model import Cluster
 from standfast.membership.quorum import Ballot
@@ -17,6 +18,7 @@ from standfast.messages.overrides import (
     DEBUG_START_PREFIX,
     Override,
     describe_forced_start,
+    describe_outdated_leases,
     describe_vote_override,
 )
 from standfast.wire.health import Place, Problem, ProblemKind, Severity
@@ -30,6 +32,8 @@ def list_override_problems(node: Participant) -> Iterator[Problem]:
         yield _build_problem(override, "nodes", is_planned=True)
     for override in () if state is None else _list_forced_starts(state):
         yield _build_problem(override, "nodes", is_planned=True)
+    if state is not None and (absent := list_nodes_with_outdated_leases(state)):
+        yield _build_problem(describe_outdated_leases(absent), "fencing", is_planned=True)
     for override in list_configured_overrides(config):
         yield _build_problem(override, "configuration", is_planned=False)
 

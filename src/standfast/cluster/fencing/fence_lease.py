@@ -17,6 +17,7 @@ from standfast.cluster.replication.query_entries import LeaseGranted, LeaseReque
 from standfast.cluster.state import ClusterState, ConfigRequest, MemberStatus
 from standfast.cluster.store.departure_marks import has_departure_mark
 from standfast.cluster.store.durable_store import FREEZE, select_kind
+from standfast.cluster.store.outdated_leases import list_nodes_with_outdated_leases
 from standfast.conf.fencing.self_fencing import (
     compute_full_wait_s,
     explain_unsafe_lease,
@@ -24,7 +25,7 @@ from standfast.conf.fencing.self_fencing import (
     is_fenced_by_watchdog,
     is_self_fencing,
 )
-from standfast.fencing.keepalive_rule import Enforce, Lease
+from standfast.fencing.keepalive_rule import Enforce, Lease, WatcherState
 from standfast.fencing.watchdog_wait import is_being_fenced
 from standfast.ids import NodeId
 from standfast.membership.quorum import is_durable_majority
@@ -133,11 +134,12 @@ class LeaseNegotiator:
         is_first_method = all(map(is_self_fencing, configured.methods[0].steps))
         return None if is_first_method and now_ms < begun_ms + plan.lease_ms // 2 else elapsed_s
 
-    def build_order(self, node: Participant) -> Enforce:
-        """Return the current order for the watcher.
+    def build_order(self, node: Participant, watcher: WatcherState | None = None) -> Enforce:
+        """Return the current order for the watcher, whose last report is given.
 
         During an update a lost node may know either configuration. So a new plan applies from staging on, and the old one
-        until every node has the update or is fenced.
+        until every node has the update or is fenced. With a quorum device, any absent node can start alone with the old
+        one, so that stays until all are members, or until the device is removed.
         """
         state, configs = node.session.state, [node.session.config]
         if state is not None and state.staging is not None:
@@ -145,6 +147,14 @@ class LeaseNegotiator:
             configs += [request.cluster] if isinstance(request, ConfigRequest) else []
         plans = (find_plan(config, node.session.me.nodeid) for config in configs)
         is_settled = state is not None and state.distribution is None and not state.fence.victims
+        if (
+            state is not None
+            and watcher is not None
+            and any(known.plan.witness_lag_ms for known in watcher.plans)
+        ):
+            is_settled &= state.config.messaging.voting_device is None or not list_nodes_with_outdated_leases(
+                state
+            )
         active, me = _get_active_state(node), node.session.me
         return Enforce(
             plans=tuple(dict.fromkeys(filter(None, plans))),

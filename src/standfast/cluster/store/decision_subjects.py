@@ -3,8 +3,16 @@
 from msgspec.structs import replace
 
 from standfast.cluster.config.renames import Renames, rename_instance
-from standfast.cluster.store.departure_marks import DEPARTED
-from standfast.cluster.store.durable_store import ATTRIBUTE, FREEZE, NODE, SERVICE, WAIVER, StoredRecord
+from standfast.cluster.store.durable_store import (
+    ATTRIBUTE,
+    DEPARTED,
+    FREEZE,
+    NODE,
+    OUTDATED_LEASE,
+    SERVICE,
+    WAIVER,
+    StoredRecord,
+)
 from standfast.conf.instances import get_copy_node
 from standfast.ids import ServiceName
 from standfast.wire.attributes import NodeAttribute
@@ -18,7 +26,7 @@ def find_record_node(record: StoredRecord) -> str:
         return record.name.rpartition(" ")[0]
     if record.kind in (SERVICE, FREEZE):
         return get_copy_node(record.name) or ""
-    return record.name if record.kind in (NODE, WAIVER, DEPARTED) else ""
+    return record.name if record.kind in (NODE, WAIVER, OUTDATED_LEASE, DEPARTED) else ""
 
 
 def find_record_service(record: StoredRecord) -> ServiceName | None:

@@ -12,12 +12,10 @@ that has accounted for every node: each is a member, has been one, or is known t
 """
 
 from standfast.cluster.state import ClusterState, Member, MemberStatus
-from standfast.cluster.store.durable_store import YES, StoredRecord, get_record
+from standfast.cluster.store.durable_store import DEPARTED, YES, StoredRecord, get_record
 from standfast.cluster.store.store_replication import write_record
 from standfast.ids import NodeId
 from standfast.wire.protocol_versions import DEPARTURE_MARKS_SINCE
-
-DEPARTED = "departed"  # by node name: YES from `node stop --remove` until the node has rejoined
 
 
 def record_departures(before: ClusterState, state: ClusterState) -> ClusterState:

@@ -44,6 +44,8 @@ STOP_ORDER = "stop-order"  # JSON of ClusterState.removed_edges
 LONE_UPDATE = "lone-update"  # by "NODE DIGEST": the config_version that one of two nodes acknowledged alone
 LONE_DECISION = "lone-decision"  # by node name: YES while only that node has stored some decision
 WAIVER = "waiver"  # by node name: JSON of its fence_waivers.Waiver
+DEPARTED = "departed"  # by node name: YES from `node stop --remove` until the node has rejoined
+OUTDATED_LEASE = "outdated-lease"  # by node name: YES while it has missed a change of the watchdog settings
 BASELINE = "baseline"  # its version is the time at which the store was last rebuilt from the state
 
 BACKUP_KINDS = (SERVICE, FREEZE, DRAIN, ATTRIBUTE, TOKENS)  # their permanent values are part of a backup

@@ -56,6 +56,7 @@ from standfast.cluster.store.lone_updates import (
     record_lone_decision,
     record_lone_updates,
 )
+from standfast.cluster.store.outdated_leases import record_outdated_leases
 from standfast.cluster.store.restart_records import (
     RESTART_KINDS,
     record_restart_state,
@@ -105,6 +106,7 @@ def record_changes(before: ClusterState, state: ClusterState) -> ClusterState:
     elif state.halt or before.halt or before.distribution or before.protocol != state.protocol:
         state = record_nodes(state)
     state = record_lone_updates(before, record_waivers(before, state))
+    state = record_outdated_leases(before, state)
     return record_restart_state(before, record_departures(before, state))
 
 

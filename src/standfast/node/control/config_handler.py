@@ -15,6 +15,7 @@ from standfast.cluster.replication.packed_entries import get_message_size_limit,
 from standfast.cluster.replication.replica import find_common_protocol
 from standfast.cluster.state import ConfigRequest, HaltRequest, Outcome
 from standfast.cluster.store.lone_updates import is_lone_node, is_lone_update
+from standfast.cluster.store.outdated_leases import list_nodes_with_outdated_leases
 from standfast.conf.checks.nfs_servers import list_added_nfs_conflicts
 from standfast.conf.checks.resource_conflicts import list_added_conflicts
 from standfast.conf.checks.update import check_update, format_stale_version_error
@@ -27,6 +28,7 @@ from standfast.conf.corosync.reload import (
 from standfast.conf.load import LoadedConfig
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
+from standfast.messages.overrides import describe_outdated_leases
 from standfast.node.agents.discovery import format_validator_version
 from standfast.node.agreed_timers import adapt_config_to_oldest_release, get_effective_config
 from standfast.node.control.config_archive import ConfigArchiveReader
@@ -184,7 +186,7 @@ class ConfigHandler:
             if isinstance(answer, config.Updated) and not is_startup_config:
                 for line in reloaded:
                     reply(Progress(line))
-                warnings = (self._describe_lone_update(document), *journals)
+                warnings = (self._describe_lone_update(document), self._describe_outdated_leases(), *journals)
                 self._await_boot_server_copy(
                     lambda warning: reply(
                         replace(answer, warning="\n".join(filter(None, (warning, *warnings))))
@@ -218,6 +220,11 @@ class ConfigHandler:
 
         reporter = self._tasks.create_task(report_waits())
         submit(lambda number: replace(request, id=number), finish)
+
+    def _describe_outdated_leases(self) -> str:
+        state = self._get_participant().session.state
+        absent = [] if state is None else list_nodes_with_outdated_leases(state)
+        return describe_outdated_leases(absent).text if absent else ""
 
     def _describe_lone_update(self, document: str) -> str:
         """Return a warning if only this node of two has stored a configuration, or else ""."""

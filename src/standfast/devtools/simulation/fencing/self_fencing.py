@@ -210,7 +210,7 @@ class SimulatedSelfFencing:
         daemon, local_ms = machine.daemon, machine.local_ms(now_ms)
         if daemon is not None:
             watcher.daemon_at = now_ms
-            order = self._leases[daemon.incarnation].build_order(daemon.participant)
+            order = self._leases[daemon.incarnation].build_order(daemon.participant, watcher.state)
             watcher.state = rule.apply_order(watcher.state, order)
         watcher.state = rule.apply_mailboxes(watcher.state, self._collect_mailboxes(watcher), local_ms)
         is_proven = rule.may_send_keepalive(watcher.state, local_ms)

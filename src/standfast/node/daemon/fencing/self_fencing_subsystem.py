@@ -208,7 +208,9 @@ class SelfFencingSubsystem:
         loop = asyncio.get_running_loop()
         loop.add_reader(client.socket, self._receive_state, client)
         try:
-            while not self._can_release(order := self._leases.build_order(self._runtime.get_participant())):
+            while not self._can_release(
+                order := self._leases.build_order(self._runtime.get_participant(), self._state)
+            ):
                 # A lease from before its start could arm a watcher after this daemon has died.
                 client.send(order if self._state.checked_ms else replace(order, lease=Lease()))
                 await asyncio.sleep(CHECK_S)
