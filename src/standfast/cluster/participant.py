@@ -323,8 +323,8 @@ def _handle_quorum(
     if session.view is None or session.view.view_id != event.view_id:
         return node, []
     if event.quorate:
-        node = replace(node, session=replace(session, quorate=True), gap_until_ms=None, grace_until_ms=None)
-        return node, []
+        session = replace(session, quorate=True, engine_expected_votes=event.expected_votes)
+        return replace(node, session=session, gap_until_ms=None, grace_until_ms=None), []
     if node.gap_until_ms is None and inquorate.is_quorum_expected_after_leave(session):
         node = replace(node, gap_until_ms=local_ms + QUORUM_UPDATE_WAIT_MS)
     elif event.attainable and inquorate.is_daemon_restart_expected(session):

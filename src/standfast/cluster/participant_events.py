@@ -31,11 +31,15 @@ class ViewChanged(Struct, frozen=True, tag="Viewed"):
 
 
 class QuorumReported(Struct, frozen=True, tag="QuorumSeen"):
-    """The engine reported whether this node is quorate. `attainable` assumes a daemon on every reachable host."""
+    """The engine reported whether this node is quorate. `attainable` assumes a daemon on every reachable host.
+
+    `expected_votes` are those of an engine that outlives the daemon, or 0.
+    """
 
     view_id: int
     quorate: bool
     attainable: bool = False
+    expected_votes: int = 0
 
 
 class EntryDelivered(Struct, frozen=True, tag="Delivered"):

@@ -98,6 +98,7 @@ class Session(Struct, frozen=True, kw_only=True):
     pending_votes: tuple[ExpectedRequest, ...] = field(default=(), name="pleas")
     verdicts: tuple[Outcome, ...] = ()
     provisional: Ballot | None = None  # the resulting votes while no node has a state
+    engine_expected_votes: int = 0  # by which the engine last found this node quorate; 0 if unknown
     # Reasons why this node must exit, restart or resync; empty if there is none.
     refused: str = ""
     evicted: str = ""

@@ -15,9 +15,15 @@ from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.cluster.store.durable_store import REPLICATION, UNVERIFIED, merge_stores
 from standfast.cluster.store.restart_records import is_daemon_restart, list_founding_stores
 from standfast.cluster.store.stored_decisions import find_cleanly_stopped_nodes, restore_at_cluster_formation
-from standfast.cluster.store.stored_nodes import find_omitted_nodes
+from standfast.cluster.store.stored_nodes import find_omitted_nodes, index_stored_nodes
 from standfast.ids import NodeId
-from standfast.membership.quorum import is_durable_majority
+from standfast.membership.quorum import (
+    Ballot,
+    ExpectedVotesSet,
+    MembersChanged,
+    apply_quorum_event,
+    is_durable_majority,
+)
 from standfast.wire.protocol_versions import (
     CONTENT_SINCE,
     LONE_NODE_SINCE,
@@ -136,7 +142,8 @@ def create_founding_snapshot(session: Session, wall_s: int) -> Snapshot | None:
     epoch = 1 + max(h.epoch_seen.number for h in hellos)
     listed = {n.nodeid: n.name for n in session.config.nodes}
     own = [h for h in _select_compatible_nodes(hellos) if listed.get(h.nodeid) == h.name]
-    if not is_durable_majority(get_quorum_votes(session), {h.nodeid for h in own}):
+    ballot = _choose_founding_votes(session, own)
+    if not is_durable_majority(ballot, {h.nodeid for h in own}):
         # The engine also counts daemons of other clusters, which know nothing of this cluster's decisions.
         return None
     admitted = [h for h in own if _can_accept_snapshot(h)]
@@ -148,9 +155,9 @@ def create_founding_snapshot(session: Session, wall_s: int) -> Snapshot | None:
         by=session.me.nodeid,
         view_id=view.view_id,
         present=frozenset(h.nodeid for h in admitted),
-        ballot=get_quorum_votes(session),
+        ballot=ballot,
         wall_s=wall_s,
-        clean=find_cleanly_stopped_nodes(session.config, get_quorum_votes(session), own) - set(view.members),
+        clean=find_cleanly_stopped_nodes(session.config, ballot, own) - set(view.members),
         omitted=find_omitted_nodes(session.config, own),
         was_stopping=session.me.was_stopping and len(own) == 1,
         may_run_services=is_daemon_restart(stores)
@@ -304,3 +311,21 @@ def _has_more_than_copies(lineage: Lineage, announced: list[Hello]) -> bool:
 def _can_accept_snapshot(hello: Hello) -> bool:
     """Return True if the node has no state and can accept a snapshot."""
     return hello.lineage is None and not hello.restarting
+
+
+def _choose_founding_votes(session: Session, hellos: list[Hello]) -> Ballot:
+    """Return the configured votes, or those to which an operator had lowered them before the daemons restarted.
+
+    corosync keeps lowered expected votes, and refuses a value that would cost it quorum. If these nodes are no majority
+    without them, no cluster could form, and the services that are still running would stay unmanaged.
+    """
+    ballot, expected = get_quorum_votes(session), session.engine_expected_votes
+    present = tuple(sorted(hello.nodeid for hello in hellos))
+    if is_durable_majority(ballot, present) or not 0 < expected < ballot.expected:
+        return ballot
+    # corosync also expects too few votes if nodes were added to cluster.conf while it was running.
+    known = index_stored_nodes(session.store)
+    if not is_daemon_restart([session.store]) or any(node.name not in known for node in session.config.nodes):
+        return ballot
+    ballot = apply_quorum_event(ballot, MembersChanged(present))
+    return apply_quorum_event(ballot, ExpectedVotesSet(session.me.nodeid, expected))

@@ -141,7 +141,7 @@ class Daemon:
         )
         event_log = EventLogSubsystem(runtime)
         self._locks = LockSubsystem(runtime)
-        self._receiver = EngineReceiver(runtime, engine, self._locks)
+        self._receiver = EngineReceiver(runtime, engine, self._locks, corosync)
         self._corosync: CorosyncSubsystem | None = None
         if corosync is not None:
             self._corosync = CorosyncSubsystem(

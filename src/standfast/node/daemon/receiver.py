@@ -8,6 +8,7 @@ from standfast.cluster.participant_events import EntryDelivered, QuorumReported,
 from standfast.cluster.replication.packed_entries import unpack_entry
 from standfast.decoding import UnreadableError
 from standfast.engine.contract import Engine, EngineEvent, Message, Notice, Quorum
+from standfast.engine.corosync.corosync import CorosyncEngine
 from standfast.membership.view import View
 from standfast.node.daemon.locks.lock_subsystem import LockSubsystem
 from standfast.node.daemon.runtime import DaemonRuntime
@@ -18,7 +19,11 @@ logger = logging.getLogger(__name__)
 class EngineReceiver:
     """Receives views, quorum changes, messages and notices from the engine."""
 
-    def __init__(self, runtime: DaemonRuntime, engine: Engine, locks: LockSubsystem) -> None:
+    def __init__(
+        self, runtime: DaemonRuntime, engine: Engine, locks: LockSubsystem, corosync: CorosyncEngine | None
+    ) -> None:
+        """`corosync` is the same engine, if it is that one."""
+        self._corosync = corosync
         self._locks = locks
         self._runtime = runtime
         self._engine = engine
@@ -38,7 +43,9 @@ class EngineReceiver:
             case View():
                 self._dispatch(ViewChanged(event))
             case Quorum(view_id=view_id, quorate=quorate, attainable=attainable):
-                self._dispatch(QuorumReported(view_id, quorate, attainable))
+                count = None if self._corosync is None else self._corosync.vote_count
+                expected_votes = 0 if count is None else count.expected_votes
+                self._dispatch(QuorumReported(view_id, quorate, attainable, expected_votes))
             case Message(sender=sender, payload=payload):
                 try:
                     entry = unpack_entry(payload)
