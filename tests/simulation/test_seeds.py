@@ -210,6 +210,10 @@ def test_removed_service_that_cannot_be_stopped_is_the_same_outcome_after_a_rest
     assert run_seed(940030050, ScenarioFamily.REQUIRES).violations == ()
 
 
+def test_node_in_a_minority_with_the_end_of_several_broken_links_may_be_fenced() -> None:
+    assert run_seed(957000158, ScenarioFamily.ANY).violations == ()
+
+
 def test_plan_for_the_end_of_maintenance_may_list_the_steps_of_a_change() -> None:
     assert run_seed(950000054, ScenarioFamily.OPERATIONS).violations == ()
 

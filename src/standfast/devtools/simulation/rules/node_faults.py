@@ -6,6 +6,7 @@ Pure.
 from math import inf
 
 from standfast.devtools.simulation import chronicle as steps
+from standfast.engine.topology import compute_partitions, make_link_key
 from standfast.ids import NodeId
 
 RECOVERY_MS = 5_000  # after a fault has ended and its node is a member, until every node knows that
@@ -127,7 +128,8 @@ class NodeFaults:
     def _update_isolation(self) -> set[NodeId]:
         """Find the nodes that a cut link can exclude, and return those for which that has changed.
 
-        They are its two ends, except for one on the majority's side of a complete partition.
+        They are its two ends, except for one on the majority's side of a complete partition. If a node has lost
+        several links but not all, the network can also put a node that it still reaches into a minority with it.
         """
         before, self._isolated = self._isolated, set()
         for cut in self._cuts:
@@ -137,4 +139,9 @@ class NodeFaults:
             self._isolated |= (
                 cut if is_partial or self.are_votes_changed else cut.difference(self._majority_since_ms)
             )
+        links = {make_link_key(*cut) for cut in self._cuts}
+        partitions = compute_partitions((nodeid for nodeid, _ in self.setup.disks), links)
+        for partition in partitions:
+            if len(partition) < max(map(len, partitions)) and not self._isolated.isdisjoint(partition):
+                self._isolated.update(partition)
         return before ^ self._isolated

@@ -11,6 +11,7 @@ from standfast.conf.policy_model import AttributeRule, Clone, Comparison, Constr
 from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.chronicle import ActualState
 from standfast.devtools.simulation.rules.instances import evaluate_instance_rules
+from standfast.devtools.simulation.rules.node_faults import NodeFaults
 from standfast.devtools.simulation.rules.rules import INSTANCE_RULES
 from standfast.devtools.simulation.rules.tests.histories import PAIR, UP, A, B, C, S
 from standfast.ids import ServiceName
@@ -174,6 +175,21 @@ def test_interruption_needs_a_reason(history, violation):
 ])  # fmt: skip
 def test_node_that_can_serve_nothing_spares_its_only_peer(history, is_broken):
     assert bool(find_violation("S12", (*history, steps.FenceBegan(3, B, A)))) == is_broken
+
+
+@pytest.mark.parametrize(("cuts", "is_broken"), [(((1, 2), (1, 4), (1, 5)), False), (((1, 2), (1, 4)), True)])
+def test_node_with_working_links_may_be_fenced_only_in_a_minority(cuts, is_broken):
+    faults = NodeFaults()
+    faults.process_step(
+        steps.InitialSetup(0, two_node=False, disks=tuple((nodeid, 1) for nodeid in range(1, 6)))
+    )
+    for step in (
+        steps.MembershipChanged(1, 3, is_active=True),
+        steps.BecameIdle(1, ()),
+        steps.LinksChanged(2, cuts),
+    ):
+        faults.process_step(step)
+    assert faults.is_faulty(3, 9_000) != is_broken
 
 
 UPDATE, B_OFF, C_OFF = decide("update", ""), steps.PowerOff(2, B), steps.PowerOff(2, C)
