@@ -362,6 +362,13 @@ def failure_beside_a_node_loss(case):
     return History().then(earlier).wait(ms).add(steps.DisablePolicyTriggered, WEB).then(later).start(WEB, 2)
 
 
+@exemption("O2", inside=[(2, 2)], outside=[(3, 2), (2, 1)])
+def failure_while_one_of_two_is_off(case):
+    nodes, starter = case
+    history = History(nodes=nodes).add(steps.PowerOff, 2).wait(2_000).add(steps.DisablePolicyTriggered, WEB)
+    return history.add(steps.PowerOn, 2).start(WEB, starter)
+
+
 @exemption("O2", inside=[WEB], outside=[APP])
 def failure_during_a_request(subject):
     return History().ask("enable", subject).add(steps.DisablePolicyTriggered, WEB).start(WEB, 2)

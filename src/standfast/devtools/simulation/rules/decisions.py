@@ -123,13 +123,20 @@ def _is_lost(asked: chronicle.OperatorRequestSent, seen: chronicle.FreezesAndDra
 def check_recovery_policy(history: Sequence[chronicle.Step]) -> Verdict:
     """O2: a failed service with recovery="disable" starts again only on request, however daemons restart.
 
-    The failure may be forgotten if a node loses power, is fenced or leaves.
+    The failure may be forgotten if a node loses power, is fenced or leaves. In two-node mode, a node that was off at the
+    time may start alone, and then knows only its own disk.
     """
     unanswered: dict[str, str] = {}
     failed: dict[str, int] = {}
-    calm_from_ms = 0
+    off: set[NodeId] = set()
+    unaware: dict[str, set[NodeId]] = {}  # the nodes that may start each failed service
+    calm_from_ms, two_node = 0, False
     for step in history:
+        if isinstance(step, chronicle.PowerOff | chronicle.PowerOn):
+            (off.add if isinstance(step, chronicle.PowerOff) else off.discard)(step.nodeid)
         match step:
+            case chronicle.InitialSetup():
+                two_node = step.two_node
             case chronicle.OperatorRequestSent():
                 unanswered[step.request] = step.service
                 failed.pop(step.service, None)
@@ -139,10 +146,13 @@ def check_recovery_policy(history: Sequence[chronicle.Step]) -> Verdict:
                 step.at_ms >= calm_from_ms and step.service not in unanswered.values()
             ):
                 failed[step.service] = step.at_ms
+                unaware[step.service] = set(off) if two_node else set()
             case chronicle.PowerOff() | chronicle.DaemonLeft() | chronicle.FenceBegan():
                 failed.clear()
                 calm_from_ms = step.at_ms + EVICTION_MS
-            case chronicle.ServiceActionBegan(start=True) if step.service in failed:
+            case chronicle.ServiceActionBegan(start=True) if (
+                step.service in failed and step.nodeid not in unaware[step.service]
+            ):
                 text = f'{step.service} failed at {failed[step.service]} ms, and starts again despite recovery="disable"'
                 return make_broken_verdict("O2", step.at_ms, text)
             case _:
