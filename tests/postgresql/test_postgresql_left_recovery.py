@@ -19,7 +19,7 @@ from standfast.wire.replica_agent import ReplicaState
 pytestmark = MARKS
 
 REBUILDS = {ReplicaState.SEEDING, ReplicaState.REWINDING}
-DIVERGED = "started without standby.signal"
+DIVERGED = "may have diverged"
 
 
 @pytest.fixture(name="pair")
@@ -60,10 +60,19 @@ def run_and_return_to_standby(copy: Copy) -> None:
     control_server(copy, "stop")
 
 
+def run_and_return_after_chown(copy: Copy) -> None:
+    run_and_stop(copy)
+    (copy.folder / "standby.signal").rename(copy.data / "standby.signal")
+    run_as_postgres("chown", "-R", "postgres", copy.data)
+    control_server(copy, "start")
+    control_server(copy, "stop")
+
+
 @pytest.mark.parametrize(
     "use_by_hand",
     [
-        run_and_return_to_standby,
+        run_and_return_after_chown,
+        pytest.param(run_and_return_to_standby, marks=pytest.mark.long),
         pytest.param(run_and_stop, marks=pytest.mark.long),
         pytest.param(run_and_crash, marks=pytest.mark.long),
         run_writable,
@@ -86,7 +95,9 @@ def test_copy_that_left_recovery_has_no_position_and_is_kept_until_a_reseed(
     b.give_order(is_primary=True)
     b.call("promote", 1)
 
-    a.query("insert into t values (1)")
+    a.query("insert into t values (1)", "checkpoint")
+    b.give_order(source=a.node, may_rebuild=True)
+    assert DIVERGED in b.wait_for(bool).problem
     b.follow(a, discard=report.data_id)
     b.await_rows("1")
     assert (b.work / f"discarded-{report.data_id}/PG_VERSION").exists()
@@ -156,3 +167,26 @@ def test_secondary_that_has_stayed_in_recovery_is_accepted(pair: list[Copy]) -> 
     b.call("start")
     b.follow(a)
     assert not b.states & REBUILDS
+
+
+def test_suspect_secondary_has_no_position_until_the_primary_confirms_its_checkpoint(
+    pair: list[Copy],
+) -> None:
+    a, b = pair
+    data_id = b.reach(ReplicaState.STREAMING).data_id
+    a.query("checkpoint", "insert into t values (1)")
+    b.await_rows("1")
+    control_server(b, "stop")  # which adopts that checkpoint
+    run_as_postgres("chown", "-R", "postgres", b.data)
+    control_server(b, "start")
+    b.give_order()
+    b.call("stop")
+    b.call("start")
+    report = b.wait_for(bool)
+    assert (report.state, report.position) == (ReplicaState.UNKNOWN, 0)
+    assert DIVERGED in report.problem
+
+    a.query("insert into t values (2)", "checkpoint")
+    assert b.follow(a).data_id == data_id
+    assert not b.states & REBUILDS
+    b.await_rows("1 2")

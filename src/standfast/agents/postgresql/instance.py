@@ -42,6 +42,7 @@ _DEBIAN_DATA = re.compile(r"/var/lib/postgresql/([0-9]+/[^/]+)")
 _BINDIRS = ("/usr/lib/postgresql/{}/bin", "/usr/pgsql-{}/bin")
 _LABEL_CHECKPOINT = re.compile(r"^CHECKPOINT LOCATION: ([0-9A-F]{1,8}/[0-9A-F]{1,8})$", re.MULTILINE)
 _CONTROL = struct.Struct("=Q8xi12xQ8xI")  # system_identifier, state, checkPoint and its timeline
+_CHECKPOINT_COPY = slice(40, 128)  # checkPointCopy in the control file
 _SEGMENT_HEADER = struct.Struct("=32xII")  # xlp_seg_size and xlp_xlog_blcksz
 _DB_SHUTDOWNED, _DB_SHUTDOWNED_IN_RECOVERY, _DB_IN_ARCHIVE_RECOVERY, _DB_IN_PRODUCTION = 1, 2, 5, 6
 
@@ -65,11 +66,7 @@ class ArchiveProgress(Struct, frozen=True):
 class FileTimes(Struct, frozen=True):
     """Times in nanoseconds that reveal manual work in a data directory. They are 0 for a missing file."""
 
-    signal_written: int = 0  # the modification time of standby.signal
-    signal_changed: int = 0  # its change time, which also advances with a rename
-    version_changed: int = (
-        0  # the change time of PG_VERSION, which advances only with a command such as chown -R
-    )
+    signal_changed: int = 0  # the change time of standby.signal, which also advances with a rename
     started: int = 0  # the modification time of postmaster.opts
 
 
@@ -80,6 +77,7 @@ class Following(Struct, frozen=True):
     timeline: int
     fingerprint: str = ""
     times: FileTimes = FileTimes()
+    checkpoint: int = 0
 
 
 class LocalState(Struct, kw_only=True):
@@ -121,6 +119,7 @@ class ControlFile(Struct, frozen=True):
     checkpoint: int = 0
     timeline: int = 0  # of the checkpoint
     is_in_recovery: bool = False  # a standby is running, has crashed, or was shut down
+    checkpoint_data: bytes = b""  # the content of the checkpoint's WAL record
 
 
 class Postmaster(Struct, frozen=True):
@@ -253,9 +252,8 @@ class Instance:
     def read_control_file(self) -> ControlFile:
         """Return the control file, with an empty identity if there is none."""
         try:
-            identity, state, checkpoint, timeline = _CONTROL.unpack_from(
-                (self.data / "global/pg_control").read_bytes()
-            )
+            content = (self.data / "global/pg_control").read_bytes()
+            identity, state, checkpoint, timeline = _CONTROL.unpack_from(content)
         except (FileNotFoundError, NotADirectoryError, struct.error):
             return ControlFile()
         token = "".join(filter(str.isalnum, read_text(self.data / DECLARATION_FILE)[:32]))
@@ -266,6 +264,7 @@ class Instance:
             checkpoint,
             timeline,
             state in (_DB_SHUTDOWNED_IN_RECOVERY, _DB_IN_ARCHIVE_RECOVERY),
+            content[_CHECKPOINT_COPY],
         )
 
     def has_recorded_lineage(self) -> bool:

@@ -8,17 +8,28 @@ server nor pg_rewind can find the point of divergence, so only a seed repairs su
 The agent therefore records which timeline a copy has followed, and looks for two kinds of evidence:
 
 - The control file is no longer that of a standby. This covers a server that runs, has crashed, or was shut down.
-- standby.signal was replaced or moved, and somebody else has started the server since. This covers a copy that was
-  put back into standby mode by hand, which restores the state in the control file.
+- standby.signal has changed, somebody else has started the server, and the copy has a new checkpoint. This covers a
+  copy that was put back into standby mode by hand, which restores the state in the control file.
 
 Neither counts on a timeline that the copy has begun itself, so a former primary and a manual promotion are accepted.
-The evidence lasts until the data are replaced, because the agent does not start such a copy.
+The agent does not start such a copy, so the evidence lasts.
 
-Source: the PostgreSQL sources, InitWalRecovery in xlogrecovery.c and StartupXLOG in xlog.c.
+The second kind is only a suspicion: chown -R changes the times of standby.signal as a rename does, and no other file
+time shows that there was no rename as well. Only the data can clear it. A crash recovery ends with a checkpoint,
+before the first write, whereas a standby only adopts the checkpoints of its primary. So the copy is intact if the
+checkpoint in its control file is in the primary's WAL. Its own WAL files prove nothing, and neither does streaming:
+a diverged standby can connect, overwrites its last segment with the primary's, and confirms what it receives.
+
+Source: the PostgreSQL sources, InitWalRecovery in xlogrecovery.c, and StartupXLOG, PerformRecoveryXLogAction and
+CreateRestartPoint in xlog.c.
 """
 
-from standfast.agents.postgresql.instance import FileTimes, Following, Instance
-from standfast.agents.postgresql.observation import read_newest_history
+from msgspec import structs
+
+from standfast.agents.contract import OperationError
+from standfast.agents.postgresql.instance import ControlFile, FileTimes, Following, Instance
+from standfast.agents.postgresql.observation import has_source_wal, observe_source, read_newest_history
+from standfast.agents.postgresql.stopped_wal import WalLayout, locate_record_data
 from standfast.wire.replica_agent import RESEED_COMMAND
 
 
@@ -33,17 +44,38 @@ def has_left_recovery(instance: Instance) -> bool:
     control = instance.read_control_file()
     if not control.identity or (following and following.identity != control.identity):
         return False
-    if control.is_in_recovery and not (following and _was_started_with_another_signal(instance, following)):
+    if control.is_in_recovery and not (following and _is_suspect(instance, following, control)):
         return False
     return not _has_begun_timeline(instance)
 
 
 def describe_left_recovery(instance: Instance) -> str:
     """Return the problem of a copy for which `has_left_recovery` is true, with its remedy."""
+    cause = "it was started without standby.signal"
+    if instance.read_control_file().is_in_recovery:
+        cause = (
+            "it was started by hand after a change to standby.signal, and no primary has confirmed its data"
+        )
     return (
-        f"{instance.data} may have diverged: it was started without standby.signal, or with a new one; "
+        f"{instance.data} may have diverged: {cause}; "
         f"to move these data aside and copy the primary's, run: {RESEED_COMMAND}"
     )
+
+
+def compare_with_primary(instance: Instance) -> None:
+    """Accept a suspect standby if the order's source is a primary whose WAL contains the standby's last checkpoint."""
+    # The times are read first, so that they do not cover a start that comes after the checkpoint.
+    state, times, control = instance.state, _read_file_times(instance), instance.read_control_file()
+    if not (state.following and control.is_in_recovery and has_left_recovery(instance)):
+        return
+    try:
+        observe_source(instance)
+        is_intact = _has_source_checkpoint(instance, control)
+    except OperationError:  # the copy stays suspect, and the next call tries again
+        return
+    if is_intact:
+        state.following = structs.replace(state.following, times=times, checkpoint=control.checkpoint)
+        instance.save_state()
 
 
 def record_following(instance: Instance) -> None:
@@ -62,7 +94,7 @@ def record_following(instance: Instance) -> None:
         identity, timeline = state.following.identity, state.following.timeline
     else:
         return
-    state.following = Following(identity, timeline, state.fingerprint, times)
+    state.following = Following(identity, timeline, state.fingerprint, times, control.checkpoint)
 
 
 def _has_begun_timeline(instance: Instance) -> bool:
@@ -73,15 +105,27 @@ def _has_begun_timeline(instance: Instance) -> bool:
     return state.following is None or int(branch.name) > state.following.timeline
 
 
-def _was_started_with_another_signal(instance: Instance, following: Following) -> bool:
-    """Either change alone is harmless, and so are both in files that were copied or restored."""
+def _is_suspect(instance: Instance, following: Following, control: ControlFile) -> bool:
+    """Return whether a standby has all the traces of a run without standby.signal.
+
+    Files that were copied or restored have them too, but get a new `data_id`, so the cluster does not rely on them.
+    """
     before, now = following.times, _read_file_times(instance)
-    is_replaced = now.signal_written != before.signal_written
-    # A new owner, mode or label for the whole directory also advances the change time of standby.signal.
-    was_moved = now.signal_changed != before.signal_changed and now.version_changed == before.version_changed
-    if not (is_replaced or was_moved) or now.started == before.started or not before.signal_changed:
-        return False
-    return instance.read_fingerprint() == following.fingerprint
+    return (
+        before.signal_changed not in {0, now.signal_changed}
+        and before.started != now.started
+        and following.checkpoint != control.checkpoint
+        and following.fingerprint == instance.read_fingerprint()
+    )
+
+
+def _has_source_checkpoint(instance: Instance, control: ControlFile) -> bool:
+    remaining, layout = control.checkpoint_data, WalLayout(*instance.read_wal_sizes())
+    for position, length in locate_record_data(control.checkpoint, len(remaining), layout):
+        if not has_source_wal(instance, position, remaining[:length]):
+            return False
+        remaining = remaining[length:]
+    return True
 
 
 def _read_file_times(instance: Instance) -> FileTimes:
@@ -92,7 +136,6 @@ def _read_file_times(instance: Instance) -> FileTimes:
             return 0, 0
         return status.st_mtime_ns, status.st_ctime_ns
 
-    signal_written, signal_changed = read_times("standby.signal")
-    _, version_changed = read_times("PG_VERSION")
+    _, signal_changed = read_times("standby.signal")
     started, _ = read_times("postmaster.opts")
-    return FileTimes(signal_written, signal_changed, version_changed, started)
+    return FileTimes(signal_changed, started)

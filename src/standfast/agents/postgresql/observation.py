@@ -199,6 +199,22 @@ def fetch_updates(instance: Instance) -> SourceUpdates:
     return sql.query_row(instance, _UPDATES, SourceUpdates, conninfo, 3 * JSON_BYTES_MAX)
 
 
+def has_source_wal(instance: Instance, position: int, content: bytes) -> bool:
+    """Return whether the WAL of the order's source has these bytes at a position. They must be within one segment.
+
+    Any timeline's file will do, because a promotion copies the segment in which it occurs.
+    """
+    segment_bytes = instance.read_segment_bytes()
+    high, low = divmod(position, 2**32)
+    select = f"""
+        select exists(select from pg_ls_dir('pg_wal', true, false) f
+            where case when f ~ '^[0-9A-F]{{8}}{high:08X}{low // segment_bytes:08X}$' then
+                pg_read_binary_file('pg_wal/' || f, {low % segment_bytes}, {len(content)}, true)
+            end = decode('{content.hex()}', 'hex'))
+    """
+    return sql.query(instance, select, conninfo=sql.build_conninfo(instance, instance.order.source)) == "t"
+
+
 def read_source_history(instance: Instance, own: StandbyView) -> History:
     """Return the history of the order's source, which may be a standby, or () if its WAL ends before this copy's."""
     query = partial(sql.query, instance, conninfo=sql.build_conninfo(instance, instance.order.source))

@@ -7,6 +7,7 @@ from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import processes, replay, restore_filter, settings, slots, sql, stopped_wal
 from standfast.agents.postgresql.instance import Instance, Postmaster, is_recent, read_text, update_file
 from standfast.agents.postgresql.left_recovery import (
+    compare_with_primary,
     describe_left_recovery,
     has_left_recovery,
     record_following,
@@ -65,6 +66,8 @@ def converge_standby(instance: Instance, out: TextIO) -> ReplicaReport:
         instance.refresh_data_id()
     if order.may_rebuild and order.discard and order.discard == state.data_id:
         return _begin_rebuild(instance, ReplicaState.SEEDING, out)
+    if order.may_rebuild:
+        compare_with_primary(instance)
     if problem := describe_unknown_data(instance):
         return ReplicaReport(problem=problem)
     if server is None:

@@ -15,6 +15,7 @@ _PAGE_ADDRESS = struct.Struct("=8xQ")  # xlp_pageaddr; a recycled page has an ea
 _REMAINDER = struct.Struct("=16xI")  # xlp_rem_len
 _RECORD_LENGTH = struct.Struct("=I")  # xl_tot_len
 _SHORT_HEADER_BYTES, _LONG_HEADER_BYTES = 24, 40  # of a page; the first one of a segment has the long form
+_RECORD_HEADER_BYTES = 26  # XLogRecord and XLogRecordDataHeaderShort
 _ALIGNMENT = 8
 
 
@@ -32,6 +33,21 @@ def compute_record_end(start: int, length: int, layout: WalLayout) -> int:
     if end <= boundary:
         return end
     return end + _get_header_bytes(boundary, layout)
+
+
+def locate_record_data(start: int, length: int, layout: WalLayout) -> list[tuple[int, int]]:
+    """Return the position and length of each part of the data of a short record that refers to no block.
+
+    There are two parts if the header of a page divides the data.
+    """
+    position = start + _RECORD_HEADER_BYTES
+    boundary = start - start % layout.page_bytes + layout.page_bytes
+    header_bytes = _get_header_bytes(boundary, layout)
+    if position >= boundary:
+        return [(position + header_bytes, length)]
+    if position + length <= boundary:
+        return [(position, length)]
+    return [(position, boundary - position), (boundary + header_bytes, position + length - boundary)]
 
 
 def read_final_position(instance: Instance) -> int:
