@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from tests.simulation.explorer.clusters import PRIMARY, list_resources
 from tests.simulation.explorer.steps import list_repairs
 from tests.simulation.explorer.world import ExploredWorld
 
@@ -40,5 +41,10 @@ def list_remedies(world: ExploredWorld) -> Iterator[str]:
         yield "resource-move"
     if any(problem.key.startswith(SECOND_INSTANCE) for problem in problems):
         yield "maintenance-off-force"
+        # That is refused while a deposed primary is still promoted, and the refusal asks to stop it by hand.
+        primary = world.console.state.service(PRIMARY)
+        for nodeid, machine in world.machines.items() if primary else ():
+            if nodeid != primary.owner and machine.active & list_resources(machine.disk, PRIMARY):
+                yield f"stop-by-hand {nodeid}"
     if problems or world.open_requests:
         yield "wait"

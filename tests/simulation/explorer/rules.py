@@ -504,6 +504,9 @@ def _has_cause(world: ExploredWorld, problem: Problem) -> bool:
         _ONE_DISK: len(machines) == 2 and absent and verbs & _STORES_CHANGE,
         _STRANDED: edit_count and absent,
         _HANDOVER: "resource-move" in verbs and (is_degraded or _is_held(state, WEB)),
-        SECOND_INSTANCE: state and state.maintenance and "reconnect" in verbs,
+        # A node has returned with its services. Only the next probe shows that one was stopped by hand.
+        SECOND_INSTANCE: state
+        and state.maintenance
+        and ("reconnect" in verbs or {"daemon-dies", "node-start"} <= verbs),
     }
     return bool(warning_causes.get(_get_topic(problem), causes.get(problem.kind)))

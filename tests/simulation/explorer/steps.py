@@ -236,6 +236,8 @@ def _act_on_node(world: ExploredWorld, verb: str, machine: ExploredMachine) -> N
             world.submit(requests.DrainRequest, nodeid=nodeid, drained=verb == "standby")
         case "node-maintenance-on" | "node-maintenance-off":
             world.submit(requests.NodeMaintenanceRequest, nodeid=nodeid, is_on=verb.endswith("-on"))
+        case "stop-by-hand":  # only a remedy, for the server of a deposed primary
+            machine.active -= {*list_resources(machine.disk, PRIMARY), machine.copy}
         case "fence":
             _fence_on_request(world, machine)
         case "fence-confirm":

@@ -81,6 +81,7 @@ REGRESSIONS = [
             "resource-move 2; toggle-requires 2; reconnect; maintenance-off"
         ),
     ),
+    ("three", "quorum-replicated-no-device", "daemon-dies 1; maintenance-on; power-loss 2; node-start 1"),
     ("three", "follower", "cluster-stop; fence-device-fails; power-loss 1"),
     ("two", "quorum-no-device", "power-loss 1; disable db; power-loss 2; node-start 1"),
     ("two", "mixed-no-device", "resource-move; power-loss 1; resource-move; restart web"),
