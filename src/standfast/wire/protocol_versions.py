@@ -99,6 +99,7 @@ WATCHDOG_DRILL_SINCE = 7  # a drill tests the watchdog device without the watche
 PROVEN_COPIES_SINCE = 7  # an election distrusts log that only a copy outside the replication record has
 RENAMED_RECORDS_SINCE = 7  # the replication record follows a rename of its service
 PROVISIONAL_FORCE_SINCE = 7  # a forced promotion ends with its command
+OWN_FREEZES_SINCE = 7  # the end of a node's maintenance leaves a service frozen that had stopped before it
 
 # What commands and consoles may ask of a node.
 PERMANENT_SINCE = 3  # decisions can be permanent

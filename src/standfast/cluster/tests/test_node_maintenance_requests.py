@@ -51,6 +51,14 @@ def test_end_adopts_what_was_started_by_hand_after_a_reboot_and_starts_the_rest(
     assert (list_frozen(cluster.state), cluster.state.drained) == ([], ())
 
 
+def test_end_keeps_the_freeze_of_a_service_that_had_stopped_there_before():
+    cluster = start_on_node2()
+    cluster.tell("ask -Z service:a by=1", "dies 2", "boots 2")
+    switch(cluster, 2, "on")
+    assert switch(cluster, 2, "off") == ""
+    assert (list_frozen(cluster.state), list_hosts(cluster, "service:a")) == (["service:a"], [])
+
+
 def test_service_that_was_moved_by_hand_does_not_return():
     cluster = start_on_node2()
     switch(cluster, 2, "on")
