@@ -23,7 +23,7 @@ from standfast.devtools.simulation.rules.final_placement import FinalPlacement
 from standfast.devtools.simulation.rules.outage_reporting import check_outages_reported
 from standfast.devtools.simulation.rules.replicas import check_no_stale_promotion
 from standfast.devtools.simulation.rules.verdict import RuleOutcome, Verdict, format_verdict
-from standfast.devtools.simulation.run import STEPS_MAX
+from standfast.devtools.simulation.run import STEPS_MAX, are_members_outside_all_domains
 from standfast.devtools.simulation.scenario import Scenario
 from standfast.devtools.simulation.world import World
 from standfast.node.agents.executor import AgentOutcome
@@ -133,6 +133,27 @@ def resources_of_an_unmanaged_service(case):
     fields, running = case
     service = define(WEB, '<script name="web" file="/etc/init.d/web"/>')
     return check_convergence([service], [started(WEB, 1, **fields)], running=running)
+
+
+@exemption(
+    "L1",
+    inside=[("node1", 1, 'domain="first"', ServiceState.STOPPED), ("node1", 1, "", ServiceState.DISABLED)],
+    outside=[
+        ("node2", 1, 'domain="first"', ServiceState.STOPPED),
+        ("node1", 0, 'domain="first"', ServiceState.STOPPED),
+        ("node1", 1, "", ServiceState.STOPPED),
+    ],
+)
+def deferral_outside_all_domains(case):
+    allowed, is_restricted, options, app_state = case
+    domains = (
+        f'<failoverdomains><failoverdomain name="first" restricted="{is_restricted}">'
+        f'<failoverdomainnode name="{allowed}"/></failoverdomain></failoverdomains>'
+    )
+    services = domains, define(WEB, options='domain="first"'), define(APP, options=options)
+    state = build_state(services, [started(WEB, 1), ServiceRecord(name=APP, state=app_state)])
+    state = replace(state, members=(state.member(2),))
+    return [] if are_members_outside_all_domains(state) else ["L1 node 1 was not brought back"]
 
 
 def check_placement(state, *, failed=(), defective=(), score="1", **settings):

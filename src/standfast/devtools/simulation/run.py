@@ -271,8 +271,8 @@ def _recover_unattended(world: World) -> list[str]:
     """Let the cluster recover unattended, fencing missing nodes, and return the violations.
 
     Machines that are neither members nor victims (they left, were rejected or were fenced manually) are
-    powered on. So are victims, if there is no fence device, or if an operator has left the only other node nothing to
-    run, so that it defers the fencing.
+    powered on. So are victims, if there is no fence device, or if an operator or the failover domains have left the
+    only other node nothing to run, so that it defers the fencing.
     """
     until_ms = world.time.now_ms + ALONE_MS
     while world.time.now_ms < until_ms:
@@ -302,7 +302,15 @@ def _will_be_fenced(world: World, state: ClusterState, machine: Machine) -> bool
     victim = state.fence.victim(machine.nodeid)
     if victim is None or not world.scenario.has_fence_device:
         return False
-    return not (victim.deferral and _needs_operator(world))
+    return not (victim.deferral and (_needs_operator(world) or are_members_outside_all_domains(state)))
+
+
+def are_members_outside_all_domains(state: ClusterState) -> bool:
+    """Whether restricted failover domains keep every service that is not disabled off all members."""
+    names = [state.name_of(member.nodeid) for member in state.members]
+    closed = {domain.name for domain in state.config.rm.domains if not any(map(domain.allows, names))}
+    disabled = {record.name for record in state.services if record.state is ServiceState.DISABLED}
+    return all(service.domain in closed or service.name in disabled for service in state.config.rm.services)
 
 
 def _recover_with_operator(world: World) -> list[str]:
