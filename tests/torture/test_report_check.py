@@ -47,3 +47,11 @@ def test_gap_runs_from_the_last_write_with_storage_to_the_next_instance() -> Non
 def test_outage_must_have_the_time_and_the_cause_of_the_gap(change: dict[str, object], expected: str) -> None:
     report = {"until_ms": 200_000, "outages": [OUTAGE | change], "unknown": []}
     assert find_mismatch(KILLED, "service:a", report, POWER_OFF) == expected
+
+
+@pytest.mark.parametrize(("started", "is_accepted"), [("vapp2", True), ("vapp3", False)])
+def test_failback_must_name_the_node_that_was_started(started: str, is_accepted: bool) -> None:
+    outage = OUTAGE | {"why": "vapp2 is online and can run services"}
+    report = {"until_ms": 200_000, "outages": [outage], "unknown": []}
+    injections = [Injection(100.1, "standfast up --no-wait", started)]
+    assert (find_mismatch(KILLED, "service:a", report, injections) == "") == is_accepted

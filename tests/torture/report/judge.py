@@ -26,6 +26,7 @@ _CAUSES = {
     r"standfast undrain (\S+)": "take {0} out of standby",
     r"ccs_tool update \S+/(\d+)\.conf": r"use version {0} |version \d+ to {0}\b",
     r"standfast down.*": f"let {{0}} leave|^{{0}} left|{_NODE_FAULT}",
+    r"standfast up.*": "^{0} is online",  # a failback
     r"cman_tool kill -n (\S+)": f"kill the daemon of {{0}}|{_NODE_FAULT}",
     r"power (?:off|reboot)|reset|kill daemon|suspend|cut link|standfast daemon restart": _NODE_FAULT,
 }
