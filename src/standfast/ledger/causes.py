@@ -129,7 +129,7 @@ def _find_direct_cause(line: LedgerLine, lines: Sequence[LedgerLine], at: int) -
     if line.event == STOPPED_ALONE:
         return _find_quorum_loss(line, lines)
     if line.event == PARTS_STOP:
-        return find_last_index(lines, at, lambda earlier: earlier.event == "config.activated")
+        return _find_applied_activation(line, lines, at)
     if line.event.startswith("service."):
         return _find_service_cause(line, lines, at)
     recorded = _resolve_cause(line, lines, at)
@@ -139,6 +139,17 @@ def _find_direct_cause(line: LedgerLine, lines: Sequence[LedgerLine], at: int) -
     events = ("member.lost", "fence.awaited", *(["member.online"] if line.event == "fence.awaited" else ()))
     last = find_last_index(lines, at, lambda one: one.event in events and one.subject == line.subject)
     return None if last is None or lines[last].event == "member.online" else last
+
+
+def _find_applied_activation(stop: LedgerLine, lines: Sequence[LedgerLine], at: int) -> int | None:
+    """Find the activation of cluster.conf for which a node stops some resources of a service.
+
+    That node may have applied it slightly sooner than the node that keeps this log, so the nearest one in time counts.
+    """
+    earlier = find_last_index(lines, at, lambda line: line.event == "config.activated")
+    reach_ms = NEARBY_MS if earlier is None else min(NEARBY_MS, stop.at_ms - lines[earlier].at_ms)
+    end = bisect_left(lines, stop.at_ms + reach_ms, key=lambda line: line.at_ms)
+    return next((index for index in range(at, end) if lines[index].event == "config.activated"), earlier)
 
 
 def _explains_fencing(line: LedgerLine) -> bool:

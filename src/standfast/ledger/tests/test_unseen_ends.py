@@ -1,5 +1,7 @@
 """Interruptions whose beginning nobody saw: what nodes tell later dates them."""
 
+import pytest
+
 from standfast.ledger.absences import find_absences
 from standfast.ledger.causes import trace_causes
 from standfast.ledger.interruptions import MISSED_MS, find_interruptions
@@ -203,6 +205,15 @@ def test_parts_that_a_new_configuration_replaces_are_an_interruption() -> None:
     assert (one.compute_duration_ms(0), one.source, one.target) == (400, "vapp1", "vapp1")
     assert describe_root_cause(trace_causes(one.first, lines)) == "cluster.conf changed from version 1 to 2"
     assert find_interruptions(told(RUNS, own(10.4, PARTS_RUN, DB, "vapp1"))) == ()
+
+
+@pytest.mark.parametrize(("first_s", "second_s", "versions"), [(1, 10.01, "2 to 3"), (9.9, 10.5, "1 to 2")])
+def test_replaced_parts_are_traced_to_the_nearest_activation(first_s, second_s, versions) -> None:
+    first = (first_s, "config.activated", "c", {"text": "version 1 to 2"})
+    second = (second_s, "config.activated", "c", {"text": "version 2 to 3"})
+    lines = told(RUNS, first, own(10, PARTS_STOP, DB, "vapp1"), second)
+    cause = describe_root_cause(trace_causes(lines[2], lines))
+    assert cause == f"cluster.conf changed from version {versions}"
 
 
 def test_start_that_the_others_hear_of_later_ended_when_its_node_says() -> None:
