@@ -55,3 +55,10 @@ def test_failback_must_name_the_node_that_was_started(started: str, is_accepted:
     report = {"until_ms": 200_000, "outages": [outage], "unknown": []}
     injections = [Injection(100.1, "standfast up --no-wait", started)]
     assert (find_mismatch(KILLED, "service:a", report, injections) == "") == is_accepted
+
+
+@pytest.mark.parametrize(("ended_ms", "is_accepted"), [(100_100, True), (100_300, False)])
+def test_planned_outage_before_the_next_write_is_not_the_kill(ended_ms: int, is_accepted: bool) -> None:
+    planned = OUTAGE | {"from_ms": 99_900, "until_ms": ended_ms, "is_planned": True}
+    report = {"until_ms": 200_000, "outages": [planned, OUTAGE], "unknown": []}
+    assert (find_mismatch(KILLED, "service:a", report, POWER_OFF) == "") == is_accepted

@@ -13,6 +13,7 @@ from tests.torture.workload import map_servers
 from standfast.devtools.simulation.config.structural_edits import Services
 
 TOLERANCE_S = 2.0
+WRITE_INTERVAL_S = 0.2  # of a server
 CHECK_INTERVAL_S = 32.0  # of a script, with the length of the check
 SYNC_TIMEOUT_S = 30.0  # for a node that was off to receive the events that it missed
 UPDATE_S = 60.0  # how long after its submission a configuration may still move a server
@@ -78,7 +79,9 @@ def find_mismatch(gap: Gap, service: str, report: Report, injections: Sequence[I
     ]
     unknown = [one for one in report["unknown"] if one["service"] == service]
     spans = [span for one in (*outages, *unknown) if _overlaps(gap, *(span := _get_span_s(one, report)))]
-    first = next((one for one in outages if _get_span_s(one, report)[1] > gap.from_s), None)
+    # A server that did not record its end may have run until just before its next write.
+    ended_s = gap.from_s if gap.end else min(gap.from_s + WRITE_INTERVAL_S, gap.until_s)
+    first = next((one for one in outages if _get_span_s(one, report)[1] > ended_s), None)
     # A crash goes unnoticed if something else stops the service before the next status check.
     is_overtaken = (
         gap.end == "crash"
