@@ -230,7 +230,7 @@ def _find_failed_health_check(
 ) -> int | None:
     """Find the health check result that evicts a service, unless an operator has changed the attribute or its rule since."""
     eviction = _get_eviction_reason(line)
-    if eviction.code is not ReasonCode.NEEDS_ATTRIBUTE:
+    if eviction.code not in (ReasonCode.NEEDS_ATTRIBUTE, ReasonCode.TEXT):
         return None
     name = parse_attribute_name(str(eviction.arguments["text"]))
     for n in range(at - 1, -1, -1):

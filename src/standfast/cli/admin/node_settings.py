@@ -11,9 +11,8 @@ from standfast.cli.admin.arguments import (
     run_removal,
 )
 from standfast.cli.admin.change import read_config
-from standfast.command_line.declaration import Argument, Command, Invocation, Option
+from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.edit import node_settings
-from standfast.conf.edit.constraint_edits import ConstraintSpec, add_constraint
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.redact import redact_document
 from standfast.conf.syntax.document import Document
@@ -43,6 +42,11 @@ _CHECK = (
         key="services",
         can_abbreviate=False,
     ),
+    Option(
+        "--keep-running",
+        "With --service: keep the service running if the check fails on all nodes",
+        can_abbreviate=False,
+    ),
     *EDIT_OPTIONS,
 )
 
@@ -60,22 +64,29 @@ def _set_node(args: Invocation) -> int:
 def _edit_check(args: Invocation) -> int:
     settings = parse_settings(args, args.setting)
     edit = node_settings.add_health_check if args.subcommand == "add" else node_settings.set_health_check
+    if args.keep_running and not args.services:
+        raise UsageError("--keep-running needs --service")
+    connect = node_settings.track_health_check if args.keep_running else node_settings.require_health_check
 
     def edit_check_and_services(conf: Document) -> Document:
         conf = edit(conf, args.attribute, settings)
         for service in args.services:
-            rule = ConstraintSpec(service, "require", settings={"attribute": args.attribute, "min": "1"})
-            conf = add_constraint(conf, rule)
+            conf = connect(conf, args.attribute, service)
         return conf
 
     return run_edit(args, edit_check_and_services)
 
 
-@Command(f"{PROGRAM} remove", _ATTRIBUTE, *EDIT_OPTIONS)
+@Command(
+    f"{PROGRAM} remove",
+    _ATTRIBUTE,
+    *EDIT_OPTIONS,
+    description="The constraints that --service has added for the check are removed too.",
+)
 def _remove_check(args: Invocation) -> int:
     def remove(conf: Document) -> Document:
         edited = node_settings.remove_health_check(conf, args.attribute)
-        if not args.force and (users := node_settings.list_attribute_users(conf, args.attribute)):
+        if not args.force and (users := node_settings.list_attribute_users(edited, args.attribute)):
             raise make_edit_error(
                 f"attribute {args.attribute} is still used by {', '.join(users)}; "
                 "remove those constraints first with: standfast constraint remove"

@@ -20,6 +20,7 @@ from standfast.services.scheduler.placement import (
     compute_occupancy,
     describe_verdict,
     evaluate_nodes,
+    explain_failed_check,
     explain_harm,
     explain_not_ready,
     explain_ranking,
@@ -29,6 +30,7 @@ from standfast.services.scheduler.placement import (
 )
 from standfast.services.scheduler.planned_stops import find_restart_obstacle
 from standfast.services.scheduler.scheduler_context import SchedulerContext
+from standfast.services.scheduler.tracked_checks import list_healthier_nodes
 from standfast.services.scheduler.waiting import explain_stopped_service
 from standfast.services.state.failed_nodes import has_failed_attempt
 from standfast.services.state.record import ServiceRecord, ServiceState, get_migration_target
@@ -126,6 +128,14 @@ def _explain_why_not_moved(
         return AlternativeNode(name, "it fails back once what it must run with has started there", could=True)
     if ranking := explain_ranking(service, other, current, placement) or explain_harm(other.fit, current.fit):
         return AlternativeNode(name, ranking, could=True)
+    if there in list_healthier_nodes(record, placement):
+        return AlternativeNode(name, _explain_delayed_check_failover(record, owner, context), could=True)
+    if any(other.fit.failed_checks) and other.score:
+        return AlternativeNode(
+            name, explain_failed_check(record.name, other.fit, other.fit, placement), could=True
+        )
+    if other.fit.awaits_check:
+        return AlternativeNode(name, "a health check has no result there yet", could=True)
     preferred = list_preferred_nodes(service, record, placement)
     if there in find_delayed_nodes(service, placement) and (
         there in record.awaited_nodes or (there in preferred and there not in record.passed_over)
@@ -151,6 +161,18 @@ def _explain_why_not_moved(
         "where the service is already starting" if is_starting else "and a running service stays where it is"
     )
     return AlternativeNode(name, f"it is as suitable as {owner}, {rest}", could=True)
+
+
+def _explain_delayed_check_failover(record: ServiceRecord, owner: str, context: SchedulerContext) -> str:
+    """Return why a service has not left a node that fails a tracked health check."""
+    better = f"it passes a health check that fails on {owner}"
+    if record.frozen:
+        return f"{better}, but the service is frozen"
+    if context.locked:
+        return f"{better}, but the services are locked"
+    if obstacle := find_restart_obstacle(record, context):
+        return f"{better}, but {obstacle}"
+    return f"{better}, and the service will move as soon as possible"
 
 
 def _explain_delayed_preference(record: ServiceRecord, there: NodeId, context: SchedulerContext) -> str:

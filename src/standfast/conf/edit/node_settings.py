@@ -1,11 +1,13 @@
 """Changes the settings of a node, and the health checks that every node runs."""
 
 from standfast.conf.edit import named_edits as named
+from standfast.conf.edit.constraint_edits import ConstraintSpec, add_constraint
+from standfast.conf.edit.element_edits import remove_element
 from standfast.conf.edit.element_paths import LocatedElement, get_display_name
 from standfast.conf.edit.named_edits import MissingElementError, Settings
 from standfast.conf.edit.nested_settings import Step, remove_nested, set_nested_attribute
 from standfast.conf.edit.refusals import check_name, make_edit_error
-from standfast.conf.edit.service_edits import list_services
+from standfast.conf.edit.service_edits import list_services, require_service
 from standfast.conf.policy_build import CHECK_KINDS
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.grammar import SHAPES
@@ -57,9 +59,24 @@ def set_health_check(document: Document, attribute: str, settings: Settings) -> 
     return named.update_element(document, check.place, {**replaced, **settings})
 
 
+def require_health_check(document: Document, attribute: str, service: str) -> Document:
+    """Let a service run only on the nodes that pass a check."""
+    return add_constraint(document, ConstraintSpec(service, "require", settings=_build_test(attribute)))
+
+
+def track_health_check(document: Document, attribute: str, service: str) -> Document:
+    """Keep a service on a node that passes a check, as long as there is one. This replaces `require_health_check`."""
+    document = add_constraint(document, ConstraintSpec(service, "prefer", settings=_build_test(attribute)))
+    place = require_service(document, service.removeprefix("primary:")).place
+    return _remove_tests(document, place, "require", attribute)
+
+
 def remove_health_check(document: Document, attribute: str) -> Document:
-    """Remove a check."""
+    """Remove a check, and the constraints that `require_health_check` and `track_health_check` have added for it."""
     named.require_named(list_health_checks(document), "health check", attribute)
+    for service in list_services(document).values():
+        for kind in ("require", "prefer"):
+            document = _remove_tests(document, service.place, kind, attribute)
     return remove_nested(
         document, "", (*map(Step, _CHECKS[:-1]), Step(_CHECKS[-1], {"attribute": attribute}))
     )
@@ -72,6 +89,18 @@ def list_attribute_users(document: Document, attribute: str) -> list[str]:
         for name, service in list_services(document).items()
         if attribute in map(get_display_name, service.element.elements("require", "prefer"))
     ]
+
+
+def _build_test(attribute: str) -> dict[str, str]:
+    return {"attribute": attribute, "min": "1"}
+
+
+def _remove_tests(document: Document, service_place: str, kind: str, attribute: str) -> Document:
+    """Remove a service's constraints of one kind that test only whether the check passes."""
+    for rule in reversed(named.list_located(document, service_place, kind)):
+        if {key: value for key, value in rule.element.attributes if key != "for"} == _build_test(attribute):
+            document = remove_element(document, rule.place)
+    return document
 
 
 def _refuse_attribute_setting(settings: Settings) -> None:

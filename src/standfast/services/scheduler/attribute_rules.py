@@ -36,6 +36,11 @@ def rank_value(rule: AttributeRule, value: str | None) -> Rank:
     return number < limit if comparison is Comparison.MIN else number > limit, 0
 
 
+def is_failing_result(rule: AttributeRule, value: str) -> bool:
+    """Return True if the result of a health check fails the rule. Where the highest result is preferred, 0 fails."""
+    return rank_value(rule, value)[0] or (rule.comparison is Comparison.HIGHEST and value == "0")
+
+
 def describe_condition(rule: AttributeRule) -> str:
     """Return the rule's condition as the object of "requires" or "prefers"."""
     return _TEXTS[rule.comparison].format(rule.attribute, rule.value)

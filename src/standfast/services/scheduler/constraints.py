@@ -19,7 +19,12 @@ from standfast.services.clones.standby_condition import (
     make_condition_name,
     make_noread_name,
 )
-from standfast.services.scheduler.attribute_rules import Rank, describe_condition, rank_value
+from standfast.services.scheduler.attribute_rules import (
+    Rank,
+    describe_condition,
+    is_failing_result,
+    rank_value,
+)
 from standfast.services.scheduler.bans import find_ban
 from standfast.services.scheduler.claims import NO_USAGE, get_active_node
 from standfast.services.scheduler.occupancy import PlacementCounts
@@ -49,6 +54,19 @@ class Fit(Struct, frozen=True):
     preferences: tuple[Rank, ...] = ()
     promotion_score: int = 0
     has_failed_follower: bool = False  # one of the stranded followers has failed there
+    failed_checks: tuple[
+        bool, ...
+    ] = ()  # for each health check that the instance tracks; see `tracked_checks`
+    awaits_check: bool = False  # one of these checks has no result there yet
+
+    @property
+    def passes_checks(self) -> bool:
+        """Whether all tracked health checks are known to pass."""
+        return not self.awaits_check and not any(self.failed_checks)
+
+    def is_harmless(self, present: "Fit") -> bool:
+        """Return True if the instance could start here at once, and a move would displace or lose no other."""
+        return not (self.displaces or self.is_early or self.loses_follower(present))
 
     def loses_follower(self, present: "Fit") -> bool:
         """Return True if a move here from the present node would stop a follower or repeat its failure."""
@@ -94,6 +112,12 @@ class Constraints:
         for nodeid in nodes:
             refusal, displaces = self._find_room(name, nodeid, rivals.get(nodeid, ()), group)
             fits[nodeid] = Fit(refusal, (), displaces, nodeid not in ready, ranks[nodeid])
+        for nodeid in nodes if self._list_tracked_checks(name) else ():
+            fits[nodeid] = replace(
+                fits[nodeid],
+                failed_checks=self.find_failed_checks(name, nodeid),
+                awaits_check=self.awaits_check(name, nodeid),
+            )
         if followers:
             self._fit_followers(name, followers, fits)
         return fits
@@ -148,9 +172,14 @@ class Constraints:
         return True
 
     def find_unready_nodes(self, name: ServiceName, nodes: Sequence[NodeId]) -> set[NodeId]:
-        """Return the nodes that fail a requirement, or on which a leader has not finished starting."""
+        """Return the nodes that fail a requirement or a tracked check, or on which a leader has not finished starting."""
         leaders = self._units.get(name, _NO_RULES).leaders
-        ready = set(nodes).intersection(*map(self._find_started_nodes, leaders))
+        passing = {
+            nodeid
+            for nodeid in nodes
+            if not self.awaits_check(name, nodeid) and not any(self.find_failed_checks(name, nodeid))
+        }
+        ready = passing.intersection(*map(self._find_started_nodes, leaders))
         return set(nodes) - (ready - self.find_refusals(name, nodes).keys())
 
     def find_holding_follower(self, name: ServiceName, nodeid: NodeId) -> ServiceRecord | None:
@@ -174,6 +203,21 @@ class Constraints:
         return (
             dict(zip(nodes, zip(*columns, strict=True), strict=True)) if rules else dict.fromkeys(nodes, ())
         )
+
+    def find_failed_checks(self, name: ServiceName, nodeid: NodeId) -> tuple[bool, ...]:
+        """Return whether the node is known to fail each check that the instance tracks, the most important first."""
+        results = ((rule, self._get_value(rule, nodeid)) for rule in self._list_tracked_checks(name))
+        return tuple(value is not None and is_failing_result(rule, value) for rule, value in results)
+
+    def awaits_check(self, name: ServiceName, nodeid: NodeId) -> bool:
+        """Return True if a check that the instance tracks has no result on the node yet."""
+        return any(self.is_unmeasured(rule, nodeid) for rule in self._list_tracked_checks(name))
+
+    def name_failed_check(self, name: ServiceName, worse: Fit, better: Fit) -> str:
+        """Return the first tracked check that fails on one node and not on another, or else the first that fails."""
+        results = zip(self._list_tracked_checks(name), worse.failed_checks, better.failed_checks, strict=True)
+        failing = [(fails_on_both, rule.attribute) for rule, fails, fails_on_both in results if fails]
+        return min(failing, key=lambda check: check[0])[1]
 
     def has_moving_target(self, name: ServiceName) -> bool:
         """Return True if an instance that this one's preferences refer to is on its way to a node."""
@@ -396,6 +440,17 @@ class Constraints:
         if nodeid not in self._index.confined.get(name, (nodeid,)):
             return ReasonCode.TARGET_RESTRICTED(domain=self._index.domains[name])
         return None
+
+    def _list_tracked_checks(self, name: ServiceName) -> list[AttributeRule]:
+        """Return the preferences that test a health check. For a clone, they are preferences like any other."""
+        if not self._checked or is_copy(name) or is_primary(name):
+            return []
+        preferences = self._units.get(name, _NO_RULES).preferences
+        return [
+            rule
+            for rule in preferences
+            if isinstance(rule, AttributeRule) and rule.attribute in self._checked
+        ]
 
     def _get_value(self, rule: AttributeRule, nodeid: NodeId) -> str | None:
         return self._attributes.get(nodeid, _NO_ATTRIBUTES).get(rule.attribute)

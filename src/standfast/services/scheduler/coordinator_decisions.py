@@ -68,6 +68,7 @@ from standfast.services.scheduler.requests import (
 )
 from standfast.services.scheduler.scheduler_context import PendingServiceIndex, SchedulerContext
 from standfast.services.scheduler.start_order import find_awaited_start
+from standfast.services.scheduler.tracked_checks import propose_check_failover
 from standfast.services.state.failed_stop import is_failed_stop_resolved, recover_failed_stop
 from standfast.services.state.proposal import (
     Answer,
@@ -372,6 +373,8 @@ def _decide_started(
         return Stop(service=record.name, generation=record.generation, intent=intent, because=because)
     if service is None or context.locked or context.returning:
         return None
+    if failover := propose_check_failover(record, service, context):
+        return failover
     if record.evaluate:
         return evaluate_failback(record, service, owner, context)
     if record.awaited_nodes and is_evaluation_due(record, service, context.placement):

@@ -29,6 +29,7 @@ from standfast.services.scheduler.placement import (
 )
 from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.scheduler.targets import AVAILABLE_STATES, is_stuck
+from standfast.services.scheduler.tracked_checks import list_healthier_nodes
 from standfast.services.scheduler.upcoming_starts import complete_stop, predict_free_node
 from standfast.services.state.proposal import (
     FinishOperation,
@@ -81,6 +82,7 @@ def is_well_placed(record: ServiceRecord, service: Service, placement: Placement
         return True
     return (
         not has_stopped_follower(record.name, placement)
+        and not list_healthier_nodes(record, placement)
         and list_preferred_nodes(service, record, placement) == record.passed_over
     )
 
@@ -103,7 +105,7 @@ def propose_preferred_move(
         return None
     preferred = list_preferred_nodes(service, record, placement)
     moves = list_leader_moves(record, service, placement) if record.passed_over else []
-    better = {*preferred, *(move.verdict.nodeid for move in moves)}
+    better = {*preferred, *list_healthier_nodes(record, placement), *(move.verdict.nodeid for move in moves)}
     if (passed_over := tuple(n for n in record.passed_over if n in better)) != record.passed_over:
         return _keep_placement(record, passed_over)
     nodes = [n for n in preferred if n not in passed_over and n not in record.may_run_on]

@@ -69,6 +69,7 @@ def choose_start_node(
         return best  # the last node has been stable for no longer
     here, there = evaluate_nodes(service, record, placement, (last, best))
     is_unfit = here.is_last_resort or here.fit.displaces or here.fit.loses_follower(there.fit)
+    is_unfit |= here.fit.failed_checks > there.fit.failed_checks
     return best if is_unfit or last in record.failed_on or is_primary(record.name) else last
 
 

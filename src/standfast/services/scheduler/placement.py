@@ -156,7 +156,9 @@ class NodeVerdict(Struct, frozen=True):
         return Score.ILLEGAL if is_refused else self.domain_reason.score
 
     @property
-    def sort_key(self) -> tuple[int, int, bool, int, bool, int, int, tuple[Rank, ...], bool, int, NodeId]:
+    def sort_key(
+        self,
+    ) -> tuple[int, int, bool, int, tuple[bool, ...], bool, int, int, tuple[Rank, ...], bool, int, NodeId]:
         """The key that ranks eligible nodes, best first. `explain_ranking` has a sentence for each part."""
         fit = self.fit
         return (
@@ -164,6 +166,7 @@ class NodeVerdict(Struct, frozen=True):
             len(fit.stranded),
             fit.displaces,
             len(self.not_ready),
+            fit.failed_checks,
             self.is_impaired,
             -self.domain_reason.score,
             self.priority,
@@ -409,12 +412,11 @@ def list_failback_candidates(
 
 
 def list_harmless_moves(here: NodeVerdict, others: Iterable[NodeVerdict]) -> list[NodeVerdict]:
-    """Return the eligible nodes, best first, where a service could start at once and displace or lose no other."""
+    """Return the healthy, eligible nodes, best first, where a service could start at once and harm no other."""
     usable = (
         v
         for v in others
-        if v.score
-        and not (v.is_last_resort or v.fit.displaces or v.fit.is_early or v.fit.loses_follower(here.fit))
+        if v.score and not v.is_last_resort and v.fit.passes_checks and v.fit.is_harmless(here.fit)
     )
     return sorted(usable, key=lambda verdict: verdict.sort_key)
 
@@ -472,6 +474,14 @@ def explain_ranking(
 ) -> str:
     """Return the constraint that ranks one eligible node below another, or "" if something else decides."""
     fit, best = worse.fit, better.fit
+    if (
+        worse.score
+        and better.score
+        and len(worse.not_ready) == len(better.not_ready)
+        and fit.failed_checks != best.failed_checks
+    ):
+        is_less_healthy = fit.failed_checks > best.failed_checks
+        return explain_failed_check(service.name, fit, best, context) if is_less_healthy else ""
     if worse.score and (len(worse.not_ready), worse.is_impaired) > (
         len(better.not_ready),
         better.is_impaired,
@@ -496,6 +506,11 @@ def explain_ranking(
     return ""
 
 
+def explain_failed_check(name: ServiceName, there: Fit, other: Fit, context: PlacementContext) -> str:
+    """Return which tracked health check fails on a node, given that one does."""
+    return f"health check {make_constraints(context).name_failed_check(name, there, other)} fails there"
+
+
 def explain_harm(there: Fit, here: Fit) -> str:
     """Return what it would cost other services to use one node instead of another, or "" if nothing."""
     if lost := [name for name in there.stranded if name not in here.stranded]:
@@ -511,8 +526,22 @@ def explain_refused_target(
     """Return the constraint that forbids the node which an operator has chosen, if any."""
     if not is_constrained(service.name, context):
         return None
-    refusal = evaluate_nodes(service, record, context, (target,))[0].fit.refusal
-    return refusal and ReasonCode.TARGET_REFUSED(node=context.names.get(target, target), reason=refusal)
+    if refusal := evaluate_nodes(service, record, context, (target,))[0].fit.refusal:
+        return ReasonCode.TARGET_REFUSED(node=context.names.get(target, target), reason=refusal)
+    return explain_failing_target(service, record, target, context)
+
+
+def explain_failing_target(
+    service: Service, record: ServiceRecord, target: NodeId, context: PlacementContext
+) -> Reason | None:
+    """Return the tracked health check because of which a started service would come straight back from the target."""
+    if record.state is not ServiceState.STARTED or record.owner is None:
+        return None
+    here, there = evaluate_nodes(service, record, context, (record.owner, target))
+    if not here.score or there.fit.failed_checks <= here.fit.failed_checks:
+        return None
+    reason = ReasonCode.TEXT(text=explain_failed_check(service.name, there.fit, here.fit, context))
+    return ReasonCode.TARGET_REFUSED(node=context.names.get(target, target), reason=reason)
 
 
 def list_refusals(service: Service, record: ServiceRecord, context: PlacementContext) -> str:

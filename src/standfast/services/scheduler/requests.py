@@ -18,6 +18,7 @@ from standfast.services.scheduler.placement import (
     Score,
     build_constraints,
     evaluate_nodes,
+    explain_failing_target,
     explain_no_eligible_node,
     explain_refused_target,
     explain_unmet_dependency,
@@ -201,11 +202,14 @@ def _decide_relocate(
         return _decide_restart(record, service, request, context, restrictions)
     if not is_dependency_met(service, context):
         return answer_request(request, Code.DEPEND, explain_unmet_dependency(service, context), record.owner)
-    if not rank_candidate_nodes(
+    usable = rank_candidate_nodes(
         service, record, context, excluding=(record.owner,) if record.owner is not None else ()
-    ):
+    )
+    if not usable:
         # Differs from rgmanager: nothing is stopped when no other node could take it; the answer is the same.
         return _reject_move(record, service, request, context)
+    if target is None and (failure := explain_failing_target(service, record, usable[0], context)):
+        return answer_request(request, Code.RELOCATE_FAILED, failure, record.owner)
     return Stop(
         service=record.name,
         generation=record.generation,

@@ -196,7 +196,9 @@ def _start_on_best_node(
         text = _explain_no_candidate(service, record, intent, context)
         is_waiting = not intent.tried and is_constrained(record.name, context.placement)
         return abandon_start(record, None if is_waiting else context.now_ms, Code.FAIL, text)
-    code = _START_REASONS.get(intent.goal) or partial(ReasonCode.START_AFTER_STOP, goal=intent.goal.value)
+    is_failover = intent.goal is Goal.FAILBACK and record.because.code is ReasonCode.MUST_LEAVE
+    goal = Goal.RELOCATE if is_failover else intent.goal
+    code = _START_REASONS.get(goal) or partial(ReasonCode.START_AFTER_STOP, goal=goal.value)
     return Start(
         service=record.name,
         generation=record.generation,

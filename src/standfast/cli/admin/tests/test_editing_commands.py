@@ -218,6 +218,7 @@ def test_edit_is_idempotent_and_reversible(file: Path, line: str, expected: str,
         (f"node set {A} capacity.cpu=many", "a whole number"),
         ("node healthcheck add up interval=5", "exactly one of ping, link and script"),
         ("node healthcheck add up link=lo --service dbb", 'did you mean "db"'),
+        ("node healthcheck add up link=lo --keep-running", "--keep-running needs --service"),
         ("node healthcheck set up link=lo", 'no health check "up"'),
         ("service set web", "at least one setting"),
         ("service set --all name=a", "cannot be set for all"),
@@ -309,8 +310,24 @@ def test_health_check_changes_its_test_and_stays_while_a_constraint_needs_it(fil
     run(file, "node healthcheck add up link=lo damping=3")
     run(file, f"node healthcheck set up ping='{A} {B}'")
     assert run(file, "node healthcheck list") == f"up  damping=3 ping='{A} {B}'\n"
-    run(file, "constraint add web require attribute=up min=1")
+    run(file, "constraint add web require attribute=up min=2")
     assert "still used by web" in run(file, "node healthcheck remove up", fails=True)
+
+
+@pytest.mark.parametrize("option", ["", "--keep-running"])
+def test_removal_of_a_health_check_undoes_its_addition(file: Path, option: str) -> None:
+    before = load_cluster("file", file.read_bytes()).rm
+    run(file, f"node healthcheck add up link=lo --service web --service db {option}")
+    run(file, "node healthcheck remove up")
+    assert load_cluster("file", file.read_bytes()).rm == before
+
+
+def test_keep_running_replaces_the_requirement_of_a_health_check(file: Path) -> None:
+    run(file, "node healthcheck add up link=lo --service web")
+    line = "node healthcheck add up link=lo --service web --keep-running --json"
+    assert [json.loads(run(file, line))["changed"] for _ in range(2)] == [True, False]
+    assert '<prefer attribute="up" min="1"/>' in file.read_text()
+    assert "<require" not in file.read_text()
 
 
 def test_health_check_and_the_requirements_of_its_services_are_one_change(file: Path) -> None:
