@@ -1,5 +1,7 @@
 """What a machine sees of the network that its services are reached by, on a real link; the neighbour is the router, too."""
 
+import subprocess
+import sys
 from collections.abc import Iterator
 
 import pytest
@@ -12,6 +14,7 @@ from standfast.wire.agent_calls import LOOK_AROUND, RunAgent
 from standfast.wire.client_reachability import LookAround, Surroundings
 
 ROUTER, OTHER, SERVICE = "10.1.4.202", "10.1.4.203", "10.1.4.150"
+ROUTER_6 = "fe80::1"
 REQUEST = LookAround(services=(SERVICE,), others=(OTHER, "192.0.2.1", "no address"))
 
 
@@ -50,3 +53,62 @@ def test_silent_router_is_told_from_none(link: Cable, server: ForkServer) -> Non
     assert look(server) == Surroundings(router=ROUTER, other_answers=False)
     link.node.ip("route", "delete", "default")
     assert look(server) == Surroundings(other_answers=False)
+
+
+def route_through(link: Cable, router: str) -> None:
+    link.node.ip("route", "delete", "default")
+    link.node.ip("route", "add", "default", "via", router, "dev", "eth0", "onlink")
+
+
+def test_ipv6_router_completes_its_duplicate_address_detection(link: Cable, server: ForkServer) -> None:
+    def show_router_address() -> str:
+        return link.peer.ip("-oneline", "address", "show", "to", ROUTER_6)
+
+    route_through(link, ROUTER_6)
+    look(server)  # the first probe loads modules, and could miss the detection
+    link.peer.run("sh", "-c", "echo 2 >/proc/sys/net/ipv6/conf/eth0/dad_transmits")
+    link.peer.ip("address", "add", f"{ROUTER_6}/64", "dev", "eth0")
+    assert eventually(
+        lambda: look(server, LookAround()).router_answers or "dadfailed" in show_router_address()
+    )
+    assert "dadfailed" not in show_router_address()
+
+
+def test_ipv4_router_sees_no_probe_that_would_be_an_address_conflict(link: Cable, server: ForkServer) -> None:
+    with link.peer.hearing("eth0", 0x0806) as frames:
+        look(server, LookAround())
+        assert next(frames)[28:32] == bytes((10, 1, 4, 201))
+
+
+def test_router_outside_the_subnets_answers(link: Cable, server: ForkServer) -> None:
+    link.peer.ip("address", "add", "192.0.2.1/32", "dev", "eth0")
+    route_through(link, "192.0.2.1")
+    assert look(server, LookAround()) == Surroundings(router="192.0.2.1", router_answers=True)
+
+
+# What a node of an earlier release sends to check its router.
+PROBING_PEER = """
+import sys
+from ipaddress import ip_address
+from standfast.agents.network.kernel_interfaces import interfaces
+from standfast.agents.network.neighbours import link_of
+with link_of(next(each for each in interfaces() if each.name == "eth0"), ip_address(sys.argv[1])) as link:
+    print(flush=True)
+    while True:
+        link.claimant()
+"""
+
+
+@pytest.mark.parametrize("router", ["10.1.4.254", ROUTER_6])
+def test_probe_of_the_peer_is_not_the_answer_of_the_router(
+    link: Cable, server: ForkServer, router: str
+) -> None:
+    route_through(link, router)
+    command = [*link.peer.enter, sys.executable, "-c", PROBING_PEER, router]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as peer:
+        try:
+            assert peer.stdout
+            assert peer.stdout.readline()
+            assert look(server, LookAround()) == Surroundings(router=router)
+        finally:
+            peer.kill()

@@ -1,4 +1,4 @@
-"""Builds and parses the ARP and NDP packets for duplicate address detection and address announcements.
+"""Builds and parses the ARP and NDP packets for duplicate address detection, address resolution and announcements.
 
 Pure: bytes in, bytes out. Source: RFC 826 and 5227 (ARP), RFC 4861 and 4862 (IPv6 neighbour discovery).
 """
@@ -20,6 +20,7 @@ _ICMPV6 = 58
 _SOLICITATION, _ADVERTISEMENT = 135, 136
 _ROUTER = 0x80000000  # without it, hosts delete their default route through the address (RFC 4861, 7.2.5)
 _OVERRIDE = 0x20000000  # of an advertisement: replace the address that a neighbour has cached
+_SOURCE_LINK_ADDRESS = b"\x01\x01"  # option type 1, one unit of 8 bytes
 _TARGET_LINK_ADDRESS = b"\x02\x01"  # option type 2, one unit of 8 bytes
 _ALL_NODES = IPv6Address("ff02::1").packed
 _ETHERNET_BYTES = 14
@@ -33,7 +34,12 @@ def parse_mac(text: str) -> bytes:
 
 def build_arp_probe(mac: bytes, address: IPv4Address) -> bytes:
     """Return the frame that asks who has `address`, without claiming it (RFC 5227, section 1.1)."""
-    body = _ARP.pack(*_ARP_ETHERNET_IPV4, _REQUEST, mac, _NO_IPV4, bytes(6), address.packed)
+    return build_arp_request(mac, IPv4Address(_NO_IPV4), address)
+
+
+def build_arp_request(mac: bytes, source: IPv4Address, address: IPv4Address) -> bytes:
+    """Return the frame with which `source` asks who has `address` (RFC 826)."""
+    body = _ARP.pack(*_ARP_ETHERNET_IPV4, _REQUEST, mac, source.packed, bytes(6), address.packed)
     return _build_ethernet_frame(_BROADCAST, mac, ETHERTYPE_ARP, body)
 
 
@@ -70,6 +76,13 @@ def build_ndp_probe(mac: bytes, address: IPv6Address) -> bytes:
     group, group_mac = compute_solicited_node_group(address)
     body = struct.pack("!BBHI", _SOLICITATION, 0, 0, 0) + address.packed
     return _build_icmpv6_frame(group_mac, mac, bytes(16), group, body)
+
+
+def build_ndp_request(mac: bytes, source: IPv6Address, address: IPv6Address) -> bytes:
+    """Return the neighbour solicitation with which `source` asks who has `address` (RFC 4861, section 7.2.2)."""
+    group, group_mac = compute_solicited_node_group(address)
+    body = struct.pack("!BBHI", _SOLICITATION, 0, 0, 0) + address.packed + _SOURCE_LINK_ADDRESS + mac
+    return _build_icmpv6_frame(group_mac, mac, source.packed, group, body)
 
 
 def build_ndp_announcement(mac: bytes, address: IPv6Address, *, is_router: bool = False) -> bytes:

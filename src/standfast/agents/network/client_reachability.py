@@ -1,6 +1,6 @@
 """Probes whether clients can reach this node, by checking its link, its router and the peer on that network.
 
-The daemon runs it when one of two nodes misses the other. Source: RFC 5227 for the probes.
+The daemon runs it when one of two nodes misses the other.
 During an upgrade, a fork server of protocol 2 may import this file, so it can use only what that release's modules have.
 """
 
@@ -105,7 +105,8 @@ def _probe_addresses(wanted: tuple[tuple[Interface, Address], ...]) -> dict[Addr
     def ask(interface: Interface, address: Address) -> None:
         try:
             with link_of(interface, address) as link:
-                answers = (link.claimant() for _ in range(ROUNDS))
+                find_holder = getattr(link, "find_holder", link.claimant)  # protocol 2 lacks the former
+                answers = (find_holder() for _ in range(ROUNDS))
                 found[address] = next((answer for answer in answers if answer), "")
         except OperationError:
             return

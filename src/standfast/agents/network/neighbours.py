@@ -1,4 +1,4 @@
-"""Detects duplicate addresses on a link and announces a virtual IP to the neighbours.
+"""Finds the machine that has an address on a link, and announces a virtual IP to the neighbours.
 
 Raw packets on one interface: needs CAP_NET_RAW. Source: RFC 5227.
 """
@@ -10,9 +10,9 @@ import select
 import socket
 import struct
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
 
 from standfast.agents.contract import Exit, OperationError
@@ -75,12 +75,28 @@ class Link:
             self._recognise = partial(arp_packets.find_ndp_conflict, mac=mac, address=address)
 
     def claimant(self) -> str | None:
-        """Return the link address of another machine that answers for the address in CLAIM_WAIT_MS; None: none does."""
+        """Return the link address of another machine that answers for the address in CLAIM_WAIT_MS; None: none does.
+
+        This is duplicate address detection, so it is only for an address that this node is about to add: a machine that
+        is testing the same address gives it up, and counts as a claimant.
+        """
+        return self._ask(self._probe, lambda _frame: True)
+
+    def find_holder(self) -> str | None:
+        """Return the link address of another machine that uses the address, or None if none answers in CLAIM_WAIT_MS.
+
+        This is ordinary address resolution, which a machine that is still testing the address ignores (RFC 4862,
+        section 5.4.3). Other machines' questions for the address are not answers. Raises OperationError.
+        """
+        request = _build_request(self._interface, self._address)
+        return self._ask(request, partial(arp_packets.is_announcement, packed=self._address.packed))
+
+    def _ask(self, question: bytes, is_answer: Callable[[bytes], bool]) -> str | None:
         for wait_ms in (PROBE_GAP_MS, CLAIM_WAIT_MS - PROBE_GAP_MS):
-            self._link.send(self._probe)
+            self._link.send(question)
             for frame in _receive_frames(self._link, time.monotonic() + wait_ms / 1000):
                 found = self._recognise(frame)
-                if found:
+                if found and is_answer(frame):
                     return found
         return None
 
@@ -149,6 +165,24 @@ def link_of(interface: Interface, address: Address) -> Iterator[Link]:
             Exit.GENERIC,
             f'cannot probe or announce {address} on "{interface.name}": {error.strerror}',
         ) from None
+
+
+def _build_request(interface: Interface, address: Address) -> bytes:
+    """Return the frame that asks for an address in the name of one of the interface's own. Raises OperationError."""
+    mac = arp_packets.parse_mac(interface.mac)
+    usable = [own for own in interface.addresses if not own.dadfailed and not own.has(address)]
+    if isinstance(address, IPv4Address):
+        # The primary address comes first. A router outside all subnets may ignore any source but 0.0.0.0.
+        source = next((own.local for own in usable if own.shares_subnet_with(address)), "0.0.0.0")
+        return arp_packets.build_arp_request(mac, IPv4Address(source), address)
+    sources = [own for own in usable if own.family == "inet6"]
+    if not sources:
+        raise OperationError(
+            Exit.GENERIC, f'cannot ask for {address}: "{interface.name}" has no IPv6 address'
+        )
+    # Virtual IPs have the flag nodad, and come last because another node may have them too.
+    best = min(sources, key=lambda own: (own.nodad, not own.shares_subnet_with(address)))
+    return arp_packets.build_ndp_request(mac, IPv6Address(best.local), address)
 
 
 def _forwards_ipv6(interface: Interface) -> bool:
