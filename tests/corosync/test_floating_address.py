@@ -359,3 +359,14 @@ def test_dead_router_needs_a_confirmation_only_if_it_failed_with_the_peer(edge: 
     eventually(lambda: not edge.shell("vapp2", f"grep -lsF {ROUTER} /var/lib/standfast/* || true"))
     edge.lab.kill("vapp1")
     edge.await_responses("vapp2")
+
+
+@pytest.mark.long
+def test_backup_that_routes_through_the_virtual_ip_takes_it_over(edge: Edge) -> None:
+    edge.place_services("vapp1")
+    edge.shell("vapp2", f"ip route replace default via {ADDRESS}", "standfast node restart-daemon")
+    edge.await_merge()  # the new daemon probes its router as soon as it meets its peer
+    edge.passes(2000)
+    edge.lab.kill("vapp1")
+    edge.await_responses("vapp2")
+    assert "takeover.deferred" not in edge.log()

@@ -5,10 +5,12 @@ node decides from its own current observations. See the table in docs/operate/fe
 """
 
 from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from enum import StrEnum
-from ipaddress import ip_address, ip_network
+from ipaddress import ip_address, ip_interface, ip_network
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from standfast.ids import NodeId
 from standfast.wire.client_reachability import NetworkProbe
@@ -33,7 +35,7 @@ TRIES_WHEN_CONNECTED = 3  # the corresponding limit for a node that can reach it
 class RouterStatus(StrEnum):
     """The reachability of the default router, which indicates connectivity beyond the local link."""
 
-    NONE = "none"  # there is no router, or it cannot be probed
+    NONE = "none"  # there is no router, it cannot be probed, or it is one of the cluster's own addresses
     ANSWERS = "answers"
     SILENT = "silent"  # does not respond, and is not known to have ever responded
     LOST = "lost"  # responded while the peer was reachable, but no longer does
@@ -137,6 +139,19 @@ def describe_isolation(seen: Connectivity) -> str:
         if seen.router is RouterStatus.LOST and not seen.other_answers
         else ""
     )
+
+
+def ignore_own_router(probe: NetworkProbe, cluster_addresses: Iterable[str]) -> NetworkProbe:
+    """Return the probe without its router, if that is a node's address or a virtual IP.
+
+    A router shows which node is isolated only if it is a third machine. The backup of a gateway pair routes through
+    the virtual IP, which falls silent exactly when the backup must take it over.
+    """
+    for address in cluster_addresses:
+        with suppress(ValueError):
+            if str(ip_interface(address).ip) == probe.router:
+                return replace(probe, router="", router_answers=False)
+    return probe
 
 
 def has_lost_service_network(

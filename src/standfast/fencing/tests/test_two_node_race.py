@@ -12,6 +12,7 @@ from standfast.fencing.two_node_race import (
     compute_head_start_ms,
     decide_fence_race,
     has_lost_service_network,
+    ignore_own_router,
     wins_tiebreak,
 )
 from standfast.ids import NodeId
@@ -122,3 +123,20 @@ CLIENTS, MANAGEMENT = "10.1.4.0/24", "10.9.0.0/24"
 def test_only_a_service_network_that_was_there_can_be_lost(router, services, networks, is_lost) -> None:
     before, now = NetworkProbe(router=router, networks=(CLIENTS, MANAGEMENT)), NetworkProbe(networks=networks)
     assert has_lost_service_network((before, now), now, services) is is_lost
+
+
+@pytest.mark.parametrize(
+    ("router", "own", "is_ignored"),
+    [
+        ("10.0.0.1", "10.0.0.1", True),
+        ("10.0.0.1", "10.0.0.1/24", True),
+        ("fe80::1", "FE80:0::1%eth1/64", True),
+        ("10.0.0.1", "10.0.0.10", False),
+    ],
+)
+def test_router_is_ignored_if_it_is_an_address_of_the_cluster(
+    router: str, own: str, is_ignored: bool
+) -> None:
+    probe = NetworkProbe(router=router, router_answers=True, other_answers=True, networks=())
+    expected = NetworkProbe(other_answers=True, networks=()) if is_ignored else probe
+    assert ignore_own_router(probe, ("no address", own)) == expected

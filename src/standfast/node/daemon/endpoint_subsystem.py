@@ -20,11 +20,12 @@ from standfast.cluster.services.endpoints import (
 from standfast.cluster.services.probation_end import is_restarting_in_place
 from standfast.cluster.state import ClusterState
 from standfast.engine.corosync.blocking import call_in_background
+from standfast.fencing.two_node_race import ignore_own_router
 from standfast.ids import ServiceName
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.subsystem import Subsystem
-from standfast.node.fencing.race import probe_network
+from standfast.node.fencing.race import list_virtual_ips, probe_network
 from standfast.node.services.all_services import LocalServiceManager
 from standfast.node.services.endpoint_monitor import EndpointMonitor, MonitoredEndpoint
 from standfast.node.services.router_watch import RouterWatch
@@ -81,7 +82,8 @@ class EndpointSubsystem(Subsystem):
 
     async def _probe_router(self) -> NetworkProbe:
         path = self._runtime.setup.path
-        return await probe_network(self._executor, path, LookAround(), self._loop.create_future())
+        probe = await probe_network(self._executor, path, LookAround(), self._loop.create_future())
+        return ignore_own_router(probe, () if self._state is None else list_virtual_ips(self._state.config))
 
     def _wake_from_thread(self) -> None:
         with suppress(RuntimeError):  # the daemon has ended

@@ -9,6 +9,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from ipaddress import ip_interface
+from itertools import chain
 from pathlib import Path
 from threading import Lock
 
@@ -28,7 +29,7 @@ from standfast.cluster.fencing.fence_race_history import (
 )
 from standfast.cluster.state import ClusterState
 from standfast.conf.fencing.race import has_delay
-from standfast.conf.model import ClusterNode, ResourceElement
+from standfast.conf.model import Cluster, ClusterNode, ResourceElement
 from standfast.decoding import UnreadableError, from_json
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.engine.corosync.corosync_library import CorosyncError
@@ -41,6 +42,7 @@ from standfast.node.agents.executor import AgentCommand, AgentExecutor
 from standfast.node.corosync.active_key import read_active_fingerprint
 from standfast.node.corosync.partial_split import query_peer_node_lists
 from standfast.node.fencing.devices import FenceDeviceController
+from standfast.resources.ocf_agents import list_ocf_resources
 from standfast.wire.agent_calls import LOOK_AROUND
 from standfast.wire.checksum import encode_with_checksum
 from standfast.wire.client_reachability import BYTES_MAX, LookAround, NetworkProbe
@@ -249,7 +251,9 @@ class FenceRaceArbiter:
     ) -> NetworkProbe:
         """Probe the local links, the router and the addresses `others`. Anything that cannot be determined is unknown."""
         request = LookAround(services=_list_monitored_ips(state), others=others)
-        return await probe_network(self._executor, self._path, request, cancel)
+        probe = await probe_network(self._executor, self._path, request, cancel)
+        node_addresses = chain.from_iterable(self._addresses().values())
+        return two_node_race.ignore_own_router(probe, (*node_addresses, *list_virtual_ips(state.config)))
 
 
 async def probe_network(
@@ -284,6 +288,18 @@ def _classify_router(connectivity: NetworkProbe, known: str) -> two_node_race.Ro
     return (
         two_node_race.RouterStatus.LOST if connectivity.router == known else two_node_race.RouterStatus.SILENT
     )
+
+
+def list_virtual_ips(config: Cluster) -> tuple[str, ...]:
+    """Return the addresses of all ip resources, and of third-party agents such as IPaddr2."""
+    services = config.rm.services
+    third_party = (
+        element.get("ip")
+        for service in services
+        for element in list_ocf_resources(service, config.rm).values()
+    )
+    built_in = _iter_virtual_ips((service.element for service in services), config.rm.resources)
+    return (*built_in, *filter(None, third_party))
 
 
 def _list_monitored_ips(state: ClusterState) -> tuple[str, ...]:
