@@ -370,3 +370,26 @@ def test_backup_that_routes_through_the_virtual_ip_takes_it_over(edge: Edge) -> 
     edge.lab.kill("vapp1")
     edge.await_responses("vapp2")
     assert "takeover.deferred" not in edge.log()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("holder", "booting"), [NAMES, NAMES[::-1]])
+def test_node_behind_a_slow_switch_port_does_not_displace_the_holder(
+    edge: Edge, holder: str, booting: str
+) -> None:
+    def list_own_periods() -> list[OwnershipPeriod]:
+        return [
+            period for address in ADDRESSES for period in edge.list_periods(address) if period.node == holder
+        ]
+
+    edge.place_services(holder)
+    before = list_own_periods()
+    edge.lab.kill(booting)
+    for other in (holder, "core"):
+        edge.lab.cut(booting, other)
+    edge.boot(booting)
+    eventually(lambda: all(booting in edge.list_holders(address) for address in ADDRESSES))
+    edge.await_last_announcement(booting)
+    edge.lab.heal()
+    edge.assert_prompt_merge(holder)
+    assert list_own_periods() == before

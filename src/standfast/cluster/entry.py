@@ -60,6 +60,7 @@ class SplitSummary(Struct, frozen=True, kw_only=True):
     )
     left_to_peer: tuple[ServiceName, ...] = ()  # the instances that it cannot take over from its peer
     is_in_maintenance: bool = False  # it would keep its services running even if it lost the merge
+    newcomer_ms: int | None = None  # how long it has run alone, if it has just booted without its peer
 
 
 class Hello(Struct, frozen=True, tag=True, kw_only=True):

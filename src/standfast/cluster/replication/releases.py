@@ -129,6 +129,7 @@ FIELDS_SINCE: dict[str, int] = {
     "LeaseRequested.view_id": 6,
     "LeaseRequested.ages_ms": 6,
     "SplitSummary.is_in_maintenance": 7,
+    "SplitSummary.newcomer_ms": 7,
     "ServiceRecord.attempted_on": 4,
     "ServiceRecord.failed_at_ms": 4,
     "ServiceRecord.awaited_nodes": 4,

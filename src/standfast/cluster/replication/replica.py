@@ -150,6 +150,8 @@ def build_hello(session: Session) -> Hello:
         else find_required_feature_level(state)
     )
     owned = [] if state is None else [record.name for record in state.services if record.owner == me.nodeid]
+    is_fresh = state is not None and not me.inherits
+    age_ms = cluster_now_ms(session, session.since_ms) if is_fresh else None
     return Hello(
         view_id=session.view.view_id,
         cluster=me.cluster,
@@ -168,7 +170,7 @@ def build_hello(session: Session) -> Hello:
         lineage=lineage,
         serves=bool(owned),
         serves_alone=not all(map(is_copy, owned)),
-        split=None if state is None else summarize_split(state, me.nodeid),
+        split=None if state is None else summarize_split(state, me.nodeid, age_ms=age_ms),
         restarting=bool(session.evicted),
         release=me.release,
         store=session.store if state is None else (),

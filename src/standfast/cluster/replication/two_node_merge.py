@@ -23,9 +23,14 @@ from standfast.services.state.sorted_records import upsert_record
 from standfast.wire.protocol_versions import LONE_NODE_SINCE, REQUIRES_QUORUM_SINCE
 from standfast.wire.reasons import ReasonCode
 
+NEWCOMER_MS_MAX = 600_000  # a node that has run alone for this long may have clients of its own
 
-def summarize_split(state: ClusterState, me: NodeId) -> SplitSummary | None:
-    """Return this node's summary for its Hello, or None unless two nodes use requires="quorum"."""
+
+def summarize_split(state: ClusterState, me: NodeId, *, age_ms: int | None) -> SplitSummary | None:
+    """Return this node's summary for its Hello, or None unless two nodes use requires="quorum".
+
+    `age_ms` is the present cluster time, or None if this daemon has inherited running services, and so has not just booted.
+    """
     config = state.config
     if not config.two_node or not (
         has_quorum_services(config) or any(v.is_released for v in state.fence.victims)
@@ -38,7 +43,20 @@ def summarize_split(state: ClusterState, me: NodeId) -> SplitSummary | None:
         has_fenced_dependent=not all(requires_fencing(config, name) for name in needed),
         left_to_peer=tuple(r.name for r in state.services if _is_left_to_peer(state, r, me)),
         is_in_maintenance=state.maintenance is not None,
+        newcomer_ms=age_ms if _is_newcomer(state, age_ms) else None,
     )
+
+
+def rank_seniority(summary: SplitSummary) -> int:
+    """Rank one of two nodes by how likely it is to have the clients; the higher rank keeps its services in a merge.
+
+    A node whose switch port forwards only after 30 s boots, finds no peer and starts the same services as the holder.
+    Their number then says nothing, and its epoch is usually the later one. It therefore ranks below a peer that has
+    started anything and was there first. Each node measures its own duration, so no clocks are compared.
+    """
+    if not summary.started:
+        return -1
+    return NEWCOMER_MS_MAX if summary.newcomer_ms is None else summary.newcomer_ms
 
 
 def list_spared_instances(state: ClusterState, me: NodeId, winner: SplitSummary) -> tuple[ServiceName, ...]:
@@ -88,6 +106,16 @@ def return_released_services(
         returned = transitions.update_state_dependent_fields(record, returned)
         state = replace(state, services=upsert_record(state.services, returned))
     return state
+
+
+def _is_newcomer(state: ClusterState, age_ms: int | None) -> bool:
+    """Return True if this node has recently formed the cluster, and has neither met nor fenced its peer since.
+
+    Cluster time begins at that formation. A node that has fenced its peer may run services that require fencing, and
+    must not yield for being new.
+    """
+    is_recent = age_ms is not None and age_ms < NEWCOMER_MS_MAX
+    return is_recent and any(victim.incarnation is None for victim in state.fence.victims)
 
 
 def _is_left_to_peer(state: ClusterState, record: ServiceRecord, me: NodeId) -> bool:

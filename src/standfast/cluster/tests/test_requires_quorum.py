@@ -8,10 +8,14 @@ from msgspec.structs import replace
 from standfast.cluster.explanation.status_warnings import list_status_warnings
 from standfast.cluster.fencing.fence_waivers import list_blocking_victims
 from standfast.cluster.participant_events import LockUseChanged, NetworkConfirmed, RequestSubmitted
+from standfast.cluster.replication import log
+from standfast.cluster.replication.two_node_merge import NEWCOMER_MS_MAX
 from standfast.cluster.state import ConfigRequest
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.constrained_cluster import load_config
 from standfast.cluster.tests.story_world import state_of
+from standfast.membership.view import View
+from standfast.wire.protocol_versions import NEWCOMER_SINCE
 
 DOMAINS = "".join(
     f'<failoverdomain name="on{n}" ordered="1" nofailback="1"><failoverdomainnode name="node{n}" priority="1"/>'
@@ -337,6 +341,77 @@ def test_merge_prefers_a_started_service_to_one_that_waits(holder):
     cluster = UnfencedCluster(make_service("vip", 1, on=holder))
     cluster.tell("agents by hand", "cut 1 2", "heal")
     assert cluster.world.machines[3 - holder].daemon.session.evicted
+
+
+def boot_behind_slow_port(cluster, node, *, absence=("dies {}",), wait_ms=30_000):
+    cluster.tell(*(step.format(node) for step in absence), "cut 1 2", f"boots {node}", f"time {wait_ms}")
+    assert cluster.list_hosts("vip") == [1, 2]
+
+
+@pytest.mark.parametrize("holder", [1, 2])
+@pytest.mark.parametrize("absence", [("dies {}",), ("leave {}", "dies {}")], ids=["crash", "shutdown"])
+def test_node_that_has_just_booted_loses_the_merge(holder, absence):
+    cluster = UnfencedCluster(make_service("vip", 1, on=holder))
+    boot_behind_slow_port(cluster, 3 - holder, absence=absence)
+    assert f"node {holder} stops" not in cluster.tell("heal")
+    assert cluster.list_hosts("vip") == [holder]
+
+
+@pytest.mark.parametrize("holder", [1, 2])
+def test_node_that_booted_first_keeps_the_address(holder):
+    cluster = UnfencedCluster(VIP)
+    cluster.tell("dies 1", "dies 2", f"boots {holder}", "time 20000")
+    boot_behind_slow_port(cluster, 3 - holder, absence=())
+    assert f"node {holder} stops" not in cluster.tell("heal")
+
+
+@pytest.mark.parametrize("holder", [1, 2])
+def test_holder_stays_senior_when_its_daemon_restarts(holder):
+    cluster = UnfencedCluster(make_service("vip", 1, on=holder))
+    boot_behind_slow_port(cluster, 3 - holder)
+    cluster.tell(f"daemon {holder} dies", f"daemon {holder} starts", "time 15000")
+    assert f"node {holder} stops" not in cluster.tell("heal")
+
+
+@pytest.mark.parametrize(("wait_ms", "winner"), [(NEWCOMER_MS_MAX - 1000, 2), (NEWCOMER_MS_MAX, 1)])
+def test_node_with_more_services_loses_only_if_it_has_just_booted(wait_ms, winner):
+    cluster = UnfencedCluster(VIP, make_service("other", 3))
+    cluster.world.may_overlap.add("service:other")
+    cluster.tell("dies 1", "ask -s service:other by=2")
+    boot_behind_slow_port(cluster, 1, absence=(), wait_ms=wait_ms)
+    assert cluster.list_hosts("other") == [1]
+    assert f"node {winner} stops service:vip" not in cluster.tell("heal")
+
+
+def test_node_that_has_just_booted_keeps_its_update():
+    cluster = UnfencedCluster(VIP)
+    boot_behind_slow_port(cluster, 1)
+    cluster.update(VIP, make_service("new", 3), by=1)
+    cluster.tell("heal")
+    assert cluster.list_hosts("new")
+
+
+def test_node_that_has_just_booted_keeps_what_it_started_after_a_fencing():
+    cluster = UnfencedCluster(VIP, DB)
+    cluster.world.may_overlap.add("service:db")
+    boot_behind_slow_port(cluster, 1)
+    cluster.tell("override 2 by=1")
+    assert "node 1 stops" not in cluster.tell("heal")
+
+
+@pytest.mark.parametrize("is_mixed", [False, True])
+def test_both_nodes_choose_the_winner_that_the_oldest_release_chooses(is_mixed):
+    cluster = UnfencedCluster(VIP)
+    boot_behind_slow_port(cluster, 1)
+    view = View(view_id=99, members=(1, 2), joined=(1, 2), left=(), hosts=(1, 2))
+    sessions = [machine.daemon.session for machine in cluster.world.machines.values()]
+    (first, (newcomer,)), (second, (holder,)) = (
+        log.on_view(session, view, session.anchor_ms) for session in sessions
+    )
+    holder = replace(holder, protocol=NEWCOMER_SINCE - is_mixed)
+    for session in (first, second):
+        merged = log.on_message(log.on_message(session, 1, newcomer, 0), 2, holder, 0)
+        assert merged.synced == ((1,) if is_mixed else (2,))
 
 
 def test_merge_keeps_a_fenced_dependent_and_the_update_of_the_other_node():
