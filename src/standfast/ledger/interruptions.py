@@ -68,6 +68,7 @@ class _OutageTracker:
         self._daemon_exit_ms: dict[str, int] = {}  # by node, until its next daemon has probed the services
         self._adopted_ms: dict[str, tuple[int, int]] = {}  # by service: when last watched, and when adopted
         self._killed_ms: dict[str, int] = {}  # by node: when its daemon killed its services
+        self._expelled: dict[str, Interruption] = {}  # by service: the outage that such a kill began
         self._maintenance = find_maintenance_periods(lines)
         # The start of each period without monitoring, by its end and its service ("" for all).
         self._unmonitored_ms = {(one.until_ms, ""): one.from_ms for one in self._maintenance}
@@ -265,6 +266,10 @@ class _OutageTracker:
         unsure_ms = max(begun.unsure_ms, begun.from_ms - max(seen_ms, known.since_ms))
         watched_ms, adopted_ms = self._adopted_ms.pop(line.subject, (0, 0))
         if adopted_ms and line.at_ms - adopted_ms < FIRST_CHECK_MS:
+            killed = self._expelled.pop(line.subject, None)
+            if killed is not None and killed.source == known.node and killed.from_ms > watched_ms - MISSED_MS:
+                # The node returned unfenced, and its new daemon has found what the previous one killed.
+                return mark_interrupted(ServiceDown(killed), line)
             unsure_ms = max(unsure_ms, begun.from_ms - watched_ms)
         return replace(down, begun=replace(begun, unsure_ms=unsure_ms))
 
@@ -370,9 +375,8 @@ class _OutageTracker:
             return
         end = ServiceEndTime(killed_ms or loss.at_ms, 0)
         for service, _ in self._list_services_on(loss.subject):
-            self._now[service] = ServiceDown(
-                begin_interruption(service, loss, loss.subject, end), is_assumed=True
-            )
+            self._expelled[service] = begin_interruption(service, loss, loss.subject, end)
+            self._now[service] = ServiceDown(self._expelled[service], is_assumed=True)
 
     def _list_services_on(self, node: str) -> list[tuple[str, ServiceUp]]:
         """Return the services running on a node, except incoming migrations, which may still be on the source."""

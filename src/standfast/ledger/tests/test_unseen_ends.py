@@ -22,6 +22,8 @@ from standfast.wire.ledger import (
     CauseKind,
     LedgerLine,
 )
+from standfast.wire.reason_encoding import encode_reason
+from standfast.wire.reasons import ReasonCode
 
 Entry = tuple[float, str, str, dict[str, object]]
 
@@ -214,6 +216,20 @@ def test_replaced_parts_are_traced_to_the_nearest_activation(first_s, second_s, 
     lines = told(RUNS, first, own(10, PARTS_STOP, DB, "vapp1"), second)
     cause = describe_root_cause(trace_causes(lines[2], lines))
     assert cause == f"cluster.conf changed from version {versions}"
+
+
+@pytest.mark.parametrize(("failed_s", "begun_s"), [(38.3, 10), (100, 100)])
+def test_first_check_after_an_unfenced_return_finds_what_was_killed(failed_s, begun_s) -> None:
+    reason = encode_reason(ReasonCode.KILLED(node="vapp2"))
+    failure = {"node": "vapp1", "cause": Cause(CauseKind.FAILURE, DB)}
+    assert spans(
+        RUNS,
+        (10, "member.lost", "vapp1", {"reason": reason, "has_fields": True}),
+        own(37.5, DAEMON_STARTED, "vapp1", "vapp1", took_ms=27_400),
+        (38, "member.online", "vapp1", {}),
+        (failed_s, "service.recoverable", DB, failure),
+        started(101, DB, "vapp1"),
+    ) == [(begun_s, 101, 0)]
 
 
 def test_start_that_the_others_hear_of_later_ended_when_its_node_says() -> None:
