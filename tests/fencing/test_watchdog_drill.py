@@ -2,6 +2,7 @@
 
 import json
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -45,6 +46,19 @@ def test_only_a_reset_by_the_device_proves_a_watchdog(cluster: Cluster) -> None:
     assert check_devices(cluster) == {"vapp1": "unproven", "vapp2": "unproven", "vapp3": "proven"}
 
 
+def test_daemon_crash_during_a_drill_proves_nothing(cluster: Cluster) -> None:  # noqa: F811
+    cluster.run(ENABLE)
+    cluster.paths.get_watchdog_defect_marker("vapp3").touch()
+    with ThreadPoolExecutor() as pool:
+        drill = pool.submit(cluster.lab.node("vapp2").run, DRILL.split())
+        eventually(lambda: "fence.by-hand" in cluster.run("standfast report --events"), within_s=30)
+        cluster.lab.operate_daemon("vapp3", DaemonAction.KILL)
+        result = drill.result()
+    assert (result.returncode, "is still unproven" in result.stdout) == (1, True), result
+    assert cluster.list_resets() == ["vapp3 is reset: it has fenced itself"]
+    assert check_devices(cluster)["vapp3"] == "unproven"
+
+
 def test_node_with_a_defective_watchdog_is_reset_before_the_failover(cluster: Cluster) -> None:  # noqa: F811
     cluster.run(ENABLE)
     cluster.paths.get_watchdog_defect_marker("vapp1").touch()
@@ -53,7 +67,7 @@ def test_node_with_a_defective_watchdog_is_reset_before_the_failover(cluster: Cl
     assert cluster.list_resets() == ["vapp1 is reset: it has fenced itself"]
 
 
-def test_defective_watchdog_without_a_lease_is_backed_by_the_watcher(tmp_path: Path) -> None:
+def test_watchdog_without_a_lease_fences_no_member_and_is_backed_by_the_watcher(tmp_path: Path) -> None:
     method = '><fence><method name="1"><device name="watchdog"/></method></fence></clusternode>'
     device = '<fencedevices><fencedevice name="watchdog" agent="fence_watchdog"/></fencedevices>'
     config = tmp_path / "cluster.conf"
@@ -66,6 +80,8 @@ def test_defective_watchdog_without_a_lease_is_backed_by_the_watcher(tmp_path: P
         rig = Cluster(lab)
         await_members(rig)
         rig.run("clusvcadm -e web -m vapp1")
+        refused = lab.node("vapp2").run(["standfast", "fence", "node", "vapp1", "--yes"])
+        assert (refused.returncode, "while it is a member" in refused.stderr) == (1, True), refused
         rig.paths.get_watchdog_defect_marker("vapp1").touch()
         rig.lab.operate_daemon("vapp1", DaemonAction.KILL)
         assert eventually(rig.list_resets, within_s=60) == ["vapp1 is reset: it has fenced itself"]

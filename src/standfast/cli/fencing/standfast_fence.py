@@ -9,6 +9,7 @@ from standfast.cli.fencing import fence_text
 from standfast.cli.rhcs.fence_ack_manual import prompt_for_confirmation
 from standfast.cli.rhcs.fence_node import render_result
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option
+from standfast.conf.fencing.fence_agent_quirks import WATCHDOG
 from standfast.errors import UnreachableError
 from standfast.linux.waiting import pause
 from standfast.operations.daemon_client import (
@@ -155,9 +156,24 @@ def _run_drill(args: Invocation, ask: DaemonRequestSender, sleep: Sleep = pause)
     for look in range(int(REJOIN_S_MAX / POLL_S)):
         if has_rejoined(ask, answer.nodename, before):
             out.write(f"{answer.nodename} rejoined after {look * POLL_S:.0f} s\n")
-            return 0
+            return _report_unproven_watchdog(ask, answer, out)
         sleep(POLL_S)
     out.write(f"{answer.nodename} did not rejoin within {REJOIN_S_MAX} s; check its console\n")
+    return 1
+
+
+def _report_unproven_watchdog(ask: DaemonRequestSender, drill: fencing.Fenced, out: TextIO) -> int:
+    """Say so if a drill has left a node's watchdog unproven, and return the drill's exit status."""
+    node = drill.nodename
+    if not drill.runs or drill.runs[-1].agent != WATCHDOG:
+        return 0
+    rows = _fetch_report(ask, fencing.GetFencing()).nodes
+    if not any(row.needs_watchdog_drill for row in rows if row.name == node):
+        return 0
+    out.write(
+        f"The watchdog of {node} is still unproven, because the node went down before its lease had expired; "
+        f"repeat the test with: standfast fence drill {node}\n"
+    )
     return 1
 
 

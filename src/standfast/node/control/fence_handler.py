@@ -9,9 +9,8 @@ from msgspec.structs import replace
 
 from standfast.cluster.explanation.fence_status import build_fence_report
 from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
-from standfast.cluster.fencing.fence_lease import explain_unsafe_wait
 from standfast.cluster.membership import get_incarnation
-from standfast.cluster.participant import Participant, compute_permission
+from standfast.cluster.participant import Participant
 from standfast.cluster.state import (
     CheckRequest,
     ClusterState,
@@ -23,8 +22,8 @@ from standfast.cluster.state import (
     Outcome,
 )
 from standfast.cluster.storage.dlm_use import describe_recovery_obstacle
-from standfast.conf.fencing.self_fencing import find_plan, is_self_fencing
-from standfast.conf.model import Cluster, ClusterNode
+from standfast.conf.fencing.self_fencing import is_self_fencing
+from standfast.conf.model import ClusterNode
 from standfast.fencing.device_trust import (
     DeviceEvidence,
     EvidenceKind,
@@ -43,7 +42,11 @@ from standfast.node.control.status_line import is_active_member
 from standfast.node.fencing.device_checks import POWER_DOWN_S, IsMemberRunning
 from standfast.node.fencing.devices import FenceDeviceController, FenceOperationResult
 from standfast.node.fencing.fencelog import FenceLog
-from standfast.node.fencing.watchdog_drill import verify_watchdog_fencing
+from standfast.node.fencing.watchdog_drill import (
+    WatchdogWait,
+    explain_unusable_watchdog,
+    verify_watchdog_fencing,
+)
 from standfast.node.files.event_history import NodeHistory
 from standfast.wire.control import fencing
 from standfast.wire.control.protocol import Acknowledged, Failure, Progress
@@ -55,26 +58,6 @@ ANNOUNCE_S_MAX = 3.0  # timeout for announcing a manual fencing to the cluster
 RESET_S_MAX = 15.0  # how long a node may still run after a device has only accepted the command
 REPORT_S_MAX = 10.0  # how long the answer waits for the cluster to record a manual fencing
 _REQUESTED = "requested by an operator on this node"
-
-
-class _LeaseWait:
-    """Notes whether anything has happened during a manual fencing that would invalidate a wait for the node's lease."""
-
-    def __init__(self, victim: ClusterNode, config: Cluster) -> None:
-        self._victim = victim
-        self._plan = find_plan(config, victim.nodeid)
-        self.objection = ""
-
-    def check(self, participant: Participant) -> None:
-        """Examine the present state. An objection stays, even if its cause ends."""
-        name = self._victim.name
-        if compute_permission(participant).must_stop:
-            self.objection = f"this node lost quorum while it waited, so {name} may still have a lease"
-        elif find_plan(participant.session.config, self._victim.nodeid) != self._plan:
-            self.objection = (
-                f"the watchdog settings of {name} were changed during the wait, so it may not have been reset; "
-                "see: standfast status"
-            )
 
 
 class FenceHandler:
@@ -101,7 +84,7 @@ class FenceHandler:
         self._history = history
         self._tasks = tasks
         self._state_changed = asyncio.Event()
-        self._waits: set[_LeaseWait] = set()  # one for each running manual fencing
+        self._waits: set[WatchdogWait] = set()  # one for each running manual fencing
 
     def handle_state_change(self) -> None:
         """Wake the tasks that are waiting for a state change, and check the waits for a lease."""
@@ -193,10 +176,10 @@ class FenceHandler:
             reply(Failure(code="fence-refused", text=objection))
             return
         self._history.add("fence.by-hand", node.name, str(cause or _REQUESTED))
-        watchdog_ms = 0 if member is None else member.watchdog_ms
-        done = await self._run_fence_methods(node, watchdog_ms, never, retested, is_drill=call.drill)
+        wait = WatchdogWait(node, self._get_participant().session.config, is_drill=call.drill)
+        done = await self._run_fence_methods(node, wait, never, retested)
         if done.ok:
-            done = await self._compare_with_membership(node, state, done, never, is_drill=call.drill)
+            done = await self._compare_with_membership(node, state, done, wait, never)
         if (
             done.ok
             and not done.evidence
@@ -219,9 +202,8 @@ class FenceHandler:
         node: ClusterNode,
         before: ClusterState | None,
         done: FenceOperationResult,
+        wait: WatchdogWait,
         cancel: asyncio.Future[None],
-        *,
-        is_drill: bool,
     ) -> FenceOperationResult:
         """Return a successful fencing with its evidence, or a failure if the node has kept running."""
         cuts = await self._devices.list_power_cuts(node.methods[done.runs[-1].method], cancel)
@@ -229,9 +211,7 @@ class FenceHandler:
         if before is None or member is None:
             return done
         if not cuts:
-            return await verify_watchdog_fencing(
-                before, member, node, done, self._is_running, is_drill=is_drill
-            )
+            return await verify_watchdog_fencing(before, member, wait, done, self._is_running)
         if await self._is_running(
             member, POWER_DOWN_S if all(task.confirm for task in cuts) else RESET_S_MAX
         ):
@@ -267,11 +247,9 @@ class FenceHandler:
     async def _run_fence_methods(
         self,
         node: ClusterNode,
-        watchdog_ms: int,
+        wait: WatchdogWait,
         cancel: asyncio.Future[None],
         retested: list[DeviceEvidence],
-        *,
-        is_drill: bool,
     ) -> FenceOperationResult:
         """Fence a node. Self-fencing counts only if the cluster has withheld the same lease throughout."""
         participant = self._get_participant()
@@ -282,14 +260,13 @@ class FenceHandler:
         armed = add_watchdog_arguments(
             session.config,
             node,
-            watchdog_ms,
+            0,
             sender=session.me.name if is_revoked else "",
-            objection="" if state is None else explain_unsafe_wait(state, node.nodeid),
+            objection="" if state is None else explain_unusable_watchdog(state, node),
         )
-        wait = _LeaseWait(node, session.config)
         self._waits.add(wait)
         done = await self._devices.fence(
-            armed, self._list_other_node_names(node), cancel, retested=retested, is_drill=is_drill
+            armed, self._list_other_node_names(node), cancel, retested=retested, is_drill=wait.is_drill
         )
         self._waits.remove(wait)
         has_waited = done.ok and any(map(is_self_fencing, node.methods[done.runs[-1].method].steps))
