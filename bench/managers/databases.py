@@ -9,8 +9,10 @@ import re
 import shutil
 import subprocess
 import sys
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from bench.managers.manager import must
 from bench.managers.pacemaker import download
@@ -118,18 +120,13 @@ class PatroniDatabase:
         """Start all nodes. The first one to get the lock creates the database."""
         shutil.copytree(install_patroni(), self._directory, symlinks=True)
         for node in self._nodes:
-            (self._directory / f"{node}.yml").write_text(json.dumps(self._build_config(node)))
+            config = build_patroni_config(type(self), node, self._addresses, self._settings)
+            (self._directory / f"{node}.yml").write_text(json.dumps(config))
             self.start(node)
 
     def start(self, node: str) -> None:
         """Start etcd and Patroni on a node."""
-        urls = {name: f"http://{self._addresses[name]}" for name in self._nodes}
-        members = ",".join(f"{name}={url}:2380" for name, url in urls.items())
-        etcd = (
-            f"{self._directory}/usr/bin/etcd --name {node} --data-dir {self.data}.etcd --initial-cluster {members} "
-            f"--listen-peer-urls {urls[node]}:2380 --initial-advertise-peer-urls {urls[node]}:2380 "
-            f"--listen-client-urls {urls[node]}:2379 --advertise-client-urls {urls[node]}:2379"
-        )
+        etcd = build_etcd_command(self._directory, node, self._addresses, f"{self.data}.etcd")
         patroni = f"{Path(sys.executable).resolve()} -m patroni {self._directory}/{node}.yml"
         as_postgres = "setpriv --reuid=postgres --regid=postgres --init-groups --reset-env"
         for command in (
@@ -170,39 +167,6 @@ class PatroniDatabase:
             ("curl", "--silent", "--noproxy", "*", *options, url), timeout_s=WAIT_S
         ).stdout
 
-    def _build_config(self, node: str) -> dict[str, object]:
-        api, server = (f"{self._addresses[node]}:{port}" for port in (self.api_port, self.port))
-        settings = dict(self._settings)
-        restore = settings.pop("restore_command", "")
-        return {
-            "scope": f"bench{self.port}",
-            "name": node,
-            "restapi": {"listen": api, "connect_address": api},
-            "etcd3": {"hosts": [f"{self._addresses[name]}:2379" for name in self._nodes]},
-            "watchdog": {"mode": "off"},
-            "bootstrap": {
-                "dcs": {"synchronous_mode": True, "postgresql": {"use_pg_rewind": True}, **dict(self.timers)},
-                "initdb": ["no-sync", {"locale": "C.UTF-8"}, {"wal-segsize": "1"}],
-            },
-            "postgresql": {
-                "listen": server,
-                "connect_address": server,
-                "data_dir": self.data,
-                "bin_dir": f"/usr/lib/postgresql/{postgresql.find_version()}/bin",
-                "pgpass": f"{self.data}.pgpass",
-                "authentication": {
-                    "superuser": {"username": "postgres"},
-                    "replication": {"username": "replicator"},
-                },
-                "parameters": {
-                    "unix_socket_directories": "/var/lib/postgresql",
-                    **settings,
-                },
-                "recovery_conf": {"restore_command": restore} if restore else {},
-                "pg_hba": ["local all all peer", "host all,replication all samenet trust"],
-            },
-        }
-
 
 class TunedPatroniDatabase(PatroniDatabase):
     """A second Patroni cluster with the shortest timers that Patroni allows. It uses the first one's etcd."""
@@ -213,6 +177,54 @@ class TunedPatroniDatabase(PatroniDatabase):
     api_port = 8010
     has_etcd = False
     timers = (("ttl", 20), ("loop_wait", 1), ("retry_timeout", 3))
+
+
+def build_etcd_command(installation: Path, node: str, addresses: Mapping[str, str], data: str) -> str:
+    """Return the command line of one etcd member. `installation` is a copy of `install_patroni`'s directory."""
+    urls = {name: f"http://{address}" for name, address in addresses.items()}
+    members = ",".join(f"{name}={url}:2380" for name, url in urls.items())
+    return (
+        f"{installation}/usr/bin/etcd --name {node} --data-dir {data} --initial-cluster {members} "
+        f"--listen-peer-urls {urls[node]}:2380 --initial-advertise-peer-urls {urls[node]}:2380 "
+        f"--listen-client-urls {urls[node]}:2379 --advertise-client-urls {urls[node]}:2379"
+    )
+
+
+def build_patroni_config(
+    kind: type[PatroniDatabase], node: str, addresses: Mapping[str, str], server_settings: Mapping[str, str]
+) -> dict[str, Any]:
+    """Return the configuration of one member. `addresses` has those of all nodes."""
+    api, server = (f"{addresses[node]}:{port}" for port in (kind.api_port, kind.port))
+    settings = dict(server_settings)
+    restore = settings.pop("restore_command", "")
+    return {
+        "scope": f"bench{kind.port}",
+        "name": node,
+        "restapi": {"listen": api, "connect_address": api},
+        "etcd3": {"hosts": [f"{addresses[name]}:2379" for name in addresses]},
+        "watchdog": {"mode": "off"},
+        "bootstrap": {
+            "dcs": {"synchronous_mode": True, "postgresql": {"use_pg_rewind": True}, **dict(kind.timers)},
+            "initdb": ["no-sync", {"locale": "C.UTF-8"}, {"wal-segsize": "1"}],
+        },
+        "postgresql": {
+            "listen": server,
+            "connect_address": server,
+            "data_dir": kind.data,
+            "bin_dir": f"/usr/lib/postgresql/{postgresql.find_version()}/bin",
+            "pgpass": f"{kind.data}.pgpass",
+            "authentication": {
+                "superuser": {"username": "postgres"},
+                "replication": {"username": "replicator"},
+            },
+            "parameters": {
+                "unix_socket_directories": "/var/lib/postgresql",
+                **settings,
+            },
+            "recovery_conf": {"restore_command": restore} if restore else {},
+            "pg_hba": ["local all all peer", "host all,replication all samenet trust"],
+        },
+    }
 
 
 def list_nodes(lab: Lab) -> tuple[str, ...]:

@@ -102,7 +102,7 @@ def _split_commands(line: str) -> Iterator[list[str]]:
         return
     lexer = shlex.shlex(line, posix=True, punctuation_chars=True)
     lexer.whitespace_split = True
-    words = []
+    words: list[str] = []
     try:
         words.extend(lexer)
     except ValueError:  # a quotation that continues on the next line

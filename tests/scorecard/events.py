@@ -5,10 +5,12 @@ import math
 import os
 import subprocess
 import time
-from collections.abc import Callable
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
 from typing import NamedTuple
 
+from tests.corosync.booted import BootedMachine
 from tests.scorecard.lab import Fault, Lab
 from tests.support.waiting import eventually
 
@@ -72,13 +74,32 @@ def _answer_slowly(lab: Lab) -> None:
     _clear_fault(lab)
 
 
-def _pause_machine(lab: Lab) -> None:
-    with lab.owner.seen("/sys/fs/cgroup/cgroup.freeze").open("wb", buffering=0) as freezer:
+@contextmanager
+def freeze_processes(node: BootedMachine) -> Iterator[None]:
+    """Stop all processes of a machine. Its kernel keeps answering."""
+    with node.seen("/sys/fs/cgroup/cgroup.freeze").open("wb", buffering=0) as freezer:
         try:
             freezer.write(b"1")
-            time.sleep(PAUSE_S)
+            yield
         finally:
             freezer.write(b"0")
+
+
+@contextmanager
+def freeze_file_system(path: Path) -> Iterator[None]:
+    """Block all writes to one of the lab's file systems."""
+    with ExitStack() as stack:
+        disk = os.open(path, os.O_RDONLY)
+        stack.callback(os.close, disk)
+        assert os.major(os.fstat(disk).st_dev) == _LOOP_MAJOR, f"{path} is not a disk of the lab"
+        fcntl.ioctl(disk, _FIFREEZE)
+        stack.callback(fcntl.ioctl, disk, _FITHAW)
+        yield
+
+
+def _pause_machine(lab: Lab) -> None:
+    with freeze_processes(lab.owner):
+        time.sleep(PAUSE_S)
 
 
 def _freeze_disks(lab: Lab) -> None:
@@ -86,11 +107,7 @@ def _freeze_disks(lab: Lab) -> None:
     shared = [lab.owner.seen(one.mountpoint) for one in lab.workloads if one.mountpoint]
     with ExitStack() as stack:
         for path in (*shared, lab.owner.system_disk):
-            disk = os.open(path, os.O_RDONLY)
-            stack.callback(os.close, disk)
-            assert os.major(os.fstat(disk).st_dev) == _LOOP_MAJOR, f"{path} is not a disk of the lab"
-            fcntl.ioctl(disk, _FIFREEZE)
-            stack.callback(fcntl.ioctl, disk, _FITHAW)
+            stack.enter_context(freeze_file_system(path))
         time.sleep(FREEZE_S)
 
 

@@ -121,6 +121,14 @@ class Lab:
     def run_on_switch(self, script: str) -> None:
         subprocess.run(("nsenter", f"--target={self.owner.switch}", "--net", "sh", "-ec", script), check=True)
 
+    def attach_hardware(self, stack: ExitStack) -> None:
+        """Create what the machines are connected to at each boot. It lasts until `stack` is closed."""
+        images = [
+            self.directory / f"{workload.name}.img" for workload in self.workloads if workload.mountpoint
+        ]
+        for node in self.nodes:
+            self.devices[node] = [stack.enter_context(_attach_disk(image)) for image in images]
+
     def boot(self, node: BootedMachine) -> None:
         node.power_on()
         pid = node.init_pid
@@ -194,25 +202,28 @@ def run_in_parallel(function: Callable[[T], object], values: Iterable[T]) -> Non
 
 
 @contextmanager
-def open_lab(manager: Manager, count: int, workloads: Sequence[Workload]) -> Iterator[Lab]:
+def open_lab(
+    manager: Manager,
+    count: int,
+    workloads: Sequence[Workload],
+    build_lab: Callable[[Manager, list[BootedMachine], Sequence[Workload], Path], Lab] = Lab,
+) -> Iterator[Lab]:
     """Yield booted machines with prepared workloads and running clients, but without services."""
     with ExitStack() as stack:
         directory = Path(
             stack.enter_context(tempfile.TemporaryDirectory(prefix=f"{PREFIX}{os.getpid()}-", dir=MEMORY))
         )
         directory.chmod(0o755)
-        lab = Lab(manager, stack.enter_context(some_machines(count)), workloads, directory)
+        lab = build_lab(manager, stack.enter_context(some_machines(count)), workloads, directory)
         lab.run_on_switch(_SWITCH)
         lab.alerts = stack.enter_context(receive_alerts(lab.owner.switch))
         stack.enter_context(power_socket(directory / "power")).answer = lab.switch_power
         source = Path(__file__).with_name("server_faults.c")
         subprocess.run(("cc", "-shared", "-fPIC", "-o", directory / "library", source), check=True)
         disks = [one for one in workloads if one.mountpoint]
+        lab.attach_hardware(stack)
         for node in lab.nodes:
             _install_node(lab, node)
-            lab.devices[node] = [
-                stack.enter_context(_attach_disk(directory / f"{one.name}.img")) for one in disks
-            ]
             lab.boot(node)  # not in a thread, whose end would power the machine off
         script = (
             "".join(one.prepare for one in workloads) + "rm -f /usr/sbin/policy-rc.d; systemctl daemon-reload"

@@ -17,7 +17,6 @@ from tests.scorecard.workloads import Workload
 WEBHOOK = ("10.77.0.254", 9000)
 PAUSE_S = 0.2
 CONNECT_S_MAX = 0.5
-ANSWER_S_MAX = 5.0
 
 
 class Alert(Struct, frozen=True):
@@ -47,7 +46,7 @@ class Client:
                 with socket.create_connection(
                     (self._workload.address, self._workload.port), CONNECT_S_MAX
                 ) as server:
-                    server.settimeout(ANSWER_S_MAX)
+                    server.settimeout(self._workload.answer_s_max)
                     counter = self._workload.request(server)
             except OSError:
                 self.failed_s = time.monotonic()
@@ -91,13 +90,34 @@ def receive_alerts(network_pid: int) -> Iterator[list[Alert]]:
             with suppress(OSError):
                 self.wfile.write(b"HTTP/1.0 204 No Content\r\n\r\n")
 
+    with _serve_http(network_pid, WEBHOOK, Handler):
+        yield alerts
+
+
+@contextmanager
+def serve_page(network_pid: int, address: tuple[str, int]) -> Iterator[None]:
+    """Serve an empty page in the network namespace of a process."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            with suppress(OSError):
+                self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n")
+
+    with _serve_http(network_pid, address, Handler):
+        yield
+
+
+@contextmanager
+def _serve_http(
+    network_pid: int, address: tuple[str, int], handler: type[BaseHTTPRequestHandler]
+) -> Iterator[None]:
     with (
         _open_thread(network_pid) as thread,
-        thread.submit(ThreadingHTTPServer, WEBHOOK, Handler).result() as server,
+        thread.submit(ThreadingHTTPServer, address, handler).result() as server,
     ):
         thread.submit(server.serve_forever)
         try:
-            yield alerts
+            yield
         finally:
             server.shutdown()
 

@@ -12,10 +12,11 @@ from pathlib import Path
 from tests.corosync.booted import BootedMachine
 from tests.processes.agents import small_guest
 from tests.scorecard.lab import Lab, open_lab, run_in_parallel
-from tests.scorecard.outside import ANSWER_S_MAX, PAUSE_S, Client, run_client
+from tests.scorecard.outside import PAUSE_S, Client, run_client
 from tests.scorecard.planned_workloads import GALERA, GUEST, Subject
 from tests.scorecard.protocols import read_in_mariadb
 from tests.scorecard.standfast_manager import Standfast
+from tests.scorecard.workloads import ANSWER_S_MAX
 from tests.support.waiting import eventually
 
 _GUEST_NAME = "guest1"

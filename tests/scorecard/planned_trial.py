@@ -8,11 +8,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.scorecard.lab import COMMAND_S_MAX, Lab, run_in_parallel
-from tests.scorecard.outside import ANSWER_S_MAX, Client
+from tests.scorecard.outside import Client
 from tests.scorecard.planned_events import Command, Operator, PlannedEvent, Repairs
 from tests.scorecard.planned_lab import locate_subject, measure_galera_minority_s, open_planned_lab
 from tests.scorecard.planned_workloads import GALERA, Subject
 from tests.scorecard.trial import QUIET_S, RESET_S_MAX
+from tests.scorecard.workloads import ANSWER_S_MAX
 from tests.support.waiting import WaitTimeoutError, eventually
 
 STALL_S_MAX = 3.0  # less than a server of Galera needs to restart

@@ -6,6 +6,7 @@ Source: the protocol documentation of Redis, MariaDB and PostgreSQL.
 """
 
 import struct
+from collections.abc import Callable
 from socket import socket
 
 _MARIADB_CAPABILITIES = 0x8201  # CLIENT_MYSQL, PROTOCOL_41, SECURE_CONNECTION
@@ -17,13 +18,37 @@ def request_page(server: socket) -> None:
         _require(reply.read()[9:12] == b"200")
 
 
+class NumberedWrites:
+    """A request that stores a number, and returns how many are stored. It repeats a number until that is acknowledged.
+
+    With a plain counter, a request that timed out and was still applied would hide the loss of an acknowledged one.
+    """
+
+    def __init__(self, store: Callable[[socket, int], int]) -> None:
+        self._store, self._number = store, 0
+
+    def __call__(self, server: socket) -> int:
+        count = self._store(server, self._number)
+        self._number += 1
+        return count
+
+
 def increment_in_redis(server: socket) -> int:
-    server.sendall(b"AUTH secret\r\nINCR counter\r\n")
+    return _execute_in_redis(server, "INCR counter")
+
+
+def store_in_redis(server: socket, number: int) -> int:
+    return _execute_in_redis(server, f"SADD numbers {number}", "SCARD numbers")
+
+
+def _execute_in_redis(server: socket, *commands: str) -> int:
+    """Return the last result of commands that each return an integer."""
+    server.sendall("\r\n".join(("AUTH secret", *commands, "")).encode())
     with server.makefile("rb") as reply:
         reply.readline()
-        value = reply.readline()
-    _require(value.startswith(b":"))
-    return int(value[1:])
+        values = [reply.readline() for _ in commands]
+    _require(all(value.startswith(b":") for value in values))
+    return int(values[-1][1:])
 
 
 def increment_in_mariadb(server: socket) -> int:
@@ -56,6 +81,17 @@ def _execute_in_mariadb(server: socket, statement: bytes) -> bytes:
 
 
 def increment_in_postgresql(server: socket) -> int:
+    return _execute_in_postgresql(server, "update counter set n = n + 1 returning n")
+
+
+def store_in_postgresql(server: socket, number: int) -> int:
+    insert = f"insert into numbers values ({number}) on conflict (n) do update set n = excluded.n"
+    return _execute_in_postgresql(server, f"{insert}; select count(*) from numbers")
+
+
+def _execute_in_postgresql(server: socket, query: str) -> int:
+    """Return the integer that a transaction selects, once it has committed."""
+
     def exchange(kind: bytes, body: bytes) -> dict[bytes, bytes]:
         server.sendall(kind + struct.pack("!I", len(body) + 4) + body)
         replies: dict[bytes, bytes] = {}
@@ -66,7 +102,7 @@ def increment_in_postgresql(server: socket) -> int:
         return replies
 
     exchange(b"", b"\0\3\0\0user\0postgres\0\0")
-    row = exchange(b"Q", b"update counter set n = n + 1 returning n\0")[b"D"]
+    row = exchange(b"Q", query.encode() + b"\0")[b"D"]
     server.sendall(b"X\0\0\0\4")
     return int(row[6:])
 

@@ -3,9 +3,13 @@
 import compileall
 import json
 import re
+import shlex
+import subprocess
 import sys
 
 from tests.corosync.booted import ROOT, BootedMachine
+from tests.manual.rules import check_command
+from tests.scorecard.failure_lab import Advice
 from tests.scorecard.lab import Lab, run_in_parallel
 from tests.scorecard.outside import WEBHOOK
 from tests.support.daemon_calls import status_at
@@ -13,7 +17,7 @@ from tests.support.waiting import eventually
 
 from standfast.wire.control.protocol import Status
 from standfast.wire.control.replicas import FailoverRisk
-from standfast.wire.health import Severity
+from standfast.wire.health import Problem, Severity
 
 # The machines boot one after another, so the first must not fence the others.
 _CONF = """<cluster name="scorecard" config_version="1">{cman}<fence_daemon post_join_delay="90"/>
@@ -60,7 +64,7 @@ class Standfast:
             lab.run_script(
                 first, f"echo {code} | {sys.executable} -m standfast.console.nodes.relay pair {node.name}"
             )
-        for node in lab.nodes:
+        for node in lab.nodes if self.sends_alerts else ():
             node.must("systemctl", "enable", "--now", "standfast-alerts")
         for workload in lab.workloads:
             lab.run_script(first, workload.recipe)
@@ -89,6 +93,48 @@ class Standfast:
         problems = (one for one in status.problems or () if one.severity < Severity.HINT)
         names = [name for one in problems for name in (one.subject, *one.subjects, *one.affected)]
         return " ".join((*names, *(one.name for one in status.services or () if one.fail_count)))
+
+
+class RecipeStandfast(Standfast):
+    """See `FailureManager`. It has the configuration of `standfast cluster setup`, and what the recipe adds."""
+
+    sends_alerts = False
+    daemon = "standfastd"
+    status = "sh -c 'standfast status --summary; standfast replica status'"
+
+    def install(self, lab: Lab, node: BootedMachine) -> None:  # type: ignore[explicit-override]
+        path = lab.directory / "cluster.conf"
+        if not path.exists():
+            names = [member.name for member in lab.nodes]
+            setup = (f"{sys.prefix}/bin/standfast", "cluster", "setup", "scorecard", *names)
+            subprocess.run((*setup, f"--file={path}"), check=True, capture_output=True)
+        node.install(conf=path.read_text())
+
+    def forget_failures(self, lab: Lab) -> None:  # type: ignore[explicit-override]
+        lab.run_script(lab.spare, self.cleanup)
+
+    def is_healthy(self, lab: Lab) -> bool:  # type: ignore[explicit-override]
+        """Also require that every secondary has caught up, so that each failure meets the same cluster."""
+        status = _read_status(lab.spare)
+        copies = [copy for replica in (status.replicas if status else ()) for copy in replica.copies]
+        return all(copy.is_primary or copy.is_synchronous for copy in copies) and super().is_healthy(lab)
+
+    def read_advice(self, node: BootedMachine) -> list[Advice]:
+        status = _read_status(node)
+        problems = (status and status.problems) or ()
+        return [
+            Advice(problem.text, _find_command(problem), problem.remedy.node if problem.remedy else "")
+            for problem in problems
+            if problem.severity < Severity.HINT
+        ]
+
+
+def _find_command(problem: Problem) -> str:
+    """Return the problem's remedy, or else a complete command that ends a clause of its advice."""
+    if problem.remedy:
+        return shlex.join(problem.remedy.command)
+    found = re.search(r"\bstandfast( [a-z0-9@=_-]+)+(?=$|[;,])", problem.advice)
+    return found[0] if found and not check_command(found[0].split()[1:], is_complete=True) else ""
 
 
 def _read_status(node: BootedMachine) -> Status | None:

@@ -102,7 +102,7 @@ def _measure_event(lab: Lab, event: Event) -> list[Cell]:
                 reported_s.setdefault(one, time.monotonic() - began_s)
         return all(client.is_served(injected_s) for client in lab.clients.values())
 
-    _poll(is_recovered, OUTAGE_S_MAX)
+    poll(is_recovered, OUTAGE_S_MAX)
     served = [one for one, client in lab.clients.items() if client.is_served(injected_s)]
     event.repair(lab)
     _wait_for_consequences(lab, event)
@@ -127,9 +127,9 @@ def _wait_for_consequences(lab: Lab, event: Event) -> None:
         return not faults & {"no alert", "no all-clear"}
 
     if lab.manager.sends_alerts:
-        _poll(lambda: lab.manager.is_healthy(lab), ALL_CLEAR_S_MAX)
+        poll(lambda: lab.manager.is_healthy(lab), ALL_CLEAR_S_MAX)
     time.sleep(QUIET_S)
-    _poll(is_all_clear, ALL_CLEAR_S_MAX)
+    poll(is_all_clear, ALL_CLEAR_S_MAX)
 
 
 def _judge_outcome(lab: Lab, event: Event, workload: Workload, starts_before: list[int]) -> Iterator[str]:
@@ -183,7 +183,7 @@ def _names_service(text: str, workload: Workload) -> bool:
     return bool(re.search(rf"\b{workload.service}\b", text))
 
 
-def _poll(condition: Callable[[], bool], within_s: float) -> None:
+def poll(condition: Callable[[], bool], within_s: float) -> None:
     deadline_s = time.monotonic() + within_s
     while not condition() and time.monotonic() < deadline_s:
         time.sleep(POLL_S)

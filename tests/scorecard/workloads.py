@@ -7,6 +7,8 @@ from typing import NamedTuple
 from tests.manual.pages import read_example
 from tests.scorecard import protocols
 
+ANSWER_S_MAX = 5.0
+
 
 class Workload(NamedTuple):
     """A server and its client. The scripts get the version of PostgreSQL in $PG, and the other nodes in $OTHERS."""
@@ -22,6 +24,7 @@ class Workload(NamedTuple):
     package: str
     mountpoint: str = ""  # of a shared disk, whose label is the name of the service
     is_replicated: bool = False
+    answer_s_max: float = ANSWER_S_MAX  # how long its client waits for an answer
 
 
 def read_recipe(service: str) -> str:
