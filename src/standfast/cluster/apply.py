@@ -112,6 +112,7 @@ from standfast.wire.protocol_versions import (
     ROLLBACK_SINCE,
     ROLLOUT_SINCE,
     STORE_SINCE,
+    STUCK_STOPS_SINCE,
     SUSPENSION_SINCE,
     UNIT_PLACEMENT_SINCE,
     UNPROVEN_SINCE,
@@ -183,6 +184,13 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
         return apply_replica_report(state, fact, sender)
     if isinstance(fact, ReadinessReported):
         return apply_readiness_report(state, fact, member)
+    if isinstance(fact, entries.StuckStopsReported):
+        is_known = state.protocol >= STUCK_STOPS_SINCE
+        return (
+            membership.replace_member(state, replace(member, stuck_stops=fact.services))
+            if is_known
+            else state
+        )
     if isinstance(fact, Survey):
         return apply_survey(state, fact, sender)
     if isinstance(fact, RequestWithdrawn):

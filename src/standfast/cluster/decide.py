@@ -92,6 +92,7 @@ _DEFECT = ReasonCode.TEXT(text="an internal error prevents this request; see: st
 
 _is_leaving = attrgetter("leaving")
 _get_protocol = attrgetter("protocol")
+_get_stuck_stops = attrgetter("stuck_stops")
 _get_away_until_ms = attrgetter("away_until_ms")
 
 
@@ -124,7 +125,7 @@ def decide(
 
     The first five cases return alone, because every other proposal depends on their result: which members the epoch
     has, which records they can read, whether maintenance mode allows anything, which services still wait for a
-    victim, and whether the cluster stops.
+    victim or a stuck stop, and whether the cluster stops.
     """
     if state.begun_view != view.view_id:
         return (
@@ -152,7 +153,8 @@ def decide(
             *_decide_cluster_requests(state, view, now_ms),
             *propose_distribution_end(state, now_ms),
         )
-    if state.fence.victims and (releases := _propose_releases(state, view, now_ms)):
+    may_release = state.fence.victims or any(map(_get_stuck_stops, state.members))
+    if may_release and (releases := _propose_releases(state, view, now_ms)):
         return releases
     if state.halt is not None and (step := propose_halt_step(state)):
         return (step,)
@@ -281,7 +283,7 @@ def find_next_deadline_ms(state: ClusterState, now_ms: int) -> int | None:
 
 
 def _propose_releases(state: ClusterState, view: CoordinatorView, now_ms: int) -> tuple[Proposal, ...]:
-    """Propose to release services from the victims that are not about to rejoin."""
+    """Propose to release services from the victims and stuck members that are not about to rejoin."""
     if not view.may_take_over and awaits_network_probe(state):
         return ()
     returning = {joiner.nodeid for joiner in list_joiners(state, view)}

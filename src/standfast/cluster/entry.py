@@ -192,6 +192,12 @@ class DlmUseReported(Struct, frozen=True, tag=True, kw_only=True):
     in_use: bool
 
 
+class StuckStopsReported(Struct, frozen=True, tag=True, kw_only=True):
+    """Report: the sender cannot stop these instances of a failed database with requires="quorum", or of its followers."""
+
+    services: tuple[ServiceName, ...]
+
+
 class ManagerReported(Struct, frozen=True, tag=True, kw_only=True):
     """An operator has stopped or started this node's service manager (rgmanager)."""
 
@@ -230,6 +236,7 @@ Fact = (
     | Survey
     | ReadinessReported
     | RequestWithdrawn
+    | StuckStopsReported
 )
 
 

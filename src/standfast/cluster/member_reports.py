@@ -3,7 +3,9 @@
 from standfast.cluster.entry import (
     DlmUseReported,
     ManagerReported,
+    StuckStopsReported,
 )
+from standfast.cluster.fencing.stuck_stops import list_stuck_stops
 from standfast.cluster.health_entries import HealthReported, LinksAndMountsReported
 from standfast.cluster.participant_events import DlmPhase
 from standfast.cluster.reconciliation import Reconciliation
@@ -17,11 +19,12 @@ from standfast.wire.protocol_versions import (
     MANAGER_SINCE,
     READINESS_SINCE,
     STORAGE_SINCE,
+    STUCK_STOPS_SINCE,
 )
 
 
 def reconcile_member_record(step: Reconciliation) -> None:
-    """Report the node's health, readiness, links, service manager and lock manager wherever the state differs.
+    """Report the node's health, readiness, links, service manager, lock manager and stuck stops wherever the state differs.
 
     Each report waits until every node of the view can read it.
     """
@@ -60,3 +63,7 @@ def reconcile_member_record(step: Reconciliation) -> None:
             step.facts.append(DlmUseReported(in_use=in_use))
     if own_work.endpoints != member.endpoints and protocol >= ENDPOINTS_SINCE:
         step.facts.append(build_endpoint_report(member.endpoints, own_work.endpoints))
+    if (step.state.replicas or member.stuck_stops) and protocol >= STUCK_STOPS_SINCE:
+        stuck = list_stuck_stops(step.state, member, own_work)
+        if stuck != member.stuck_stops:
+            step.facts.append(StuckStopsReported(services=stuck))

@@ -26,10 +26,13 @@ class DeclareVictim(Struct, frozen=True, tag=True, kw_only=True):
 
 
 class ReleaseServices(Struct, frozen=True, tag=True, kw_only=True):
-    """Let the services with requires="quorum" fail over from a victim, which remains one for everything else."""
+    """Let the services with requires="quorum" fail over from a victim, which remains one for everything else.
+
+    From a member, only the instances that it has reported as stuck are released.
+    """
 
     nodeid: NodeId
-    generation: int  # of the victim
+    generation: int  # of the victim; 0 for a member
     because: Reason
 
 

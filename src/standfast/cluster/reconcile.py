@@ -20,6 +20,7 @@ from standfast.cluster.entry import (
     Request,
 )
 from standfast.cluster.fencing.fence_work import reconcile_fencing
+from standfast.cluster.fencing.stuck_stops import adjust_released_step
 from standfast.cluster.impairment import can_store_epoch, may_restart_in_place
 from standfast.cluster.locks.facts import LockUseReported
 from standfast.cluster.maintenance.survey_work import reconcile_survey
@@ -442,6 +443,8 @@ def _reconcile_services(
         wanted = wanted or reconcile_service(record, work, me, may_start=may_start, must_stop="")
         if work.is_retry_due and allowed.may_act and (wanted is None or isinstance(wanted, CleanupFailed)):
             wanted = retry_failed_stop(record, work, state, me) or wanted
+        if record is not None and record.name in member.stuck_stops:
+            wanted = adjust_released_step(wanted, record, state, member, order.own_work)
         if isinstance(wanted, CleanupFailed):
             wanted = report_second_instance(wanted, state, me)
         if isinstance(wanted, FoundRunning):

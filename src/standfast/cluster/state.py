@@ -88,6 +88,7 @@ class Member(Struct, frozen=True, kw_only=True):
     attribute_writes: int = 0  # the number of its daemon's last attribute write that was applied
     readiness: tuple[ServiceResult, ...] = ()  # whether each configured service would start there
     awaits_readiness: bool = False  # its daemon's first readiness check is due, and failbacks wait for it
+    stuck_stops: tuple[ServiceName, ...] = ()  # what it cannot stop of a database with requires="quorum"
 
 
 class Boot(Struct, frozen=True):

@@ -36,7 +36,7 @@ ADDRESS_IN_USE = (
     76  # exit status of a start that has added no address, because another machine answers for it
 )
 CONFLICT_VARIABLE = "STANDFAST_REPORT_CONFLICT"  # set to 1 by a caller that understands ADDRESS_IN_USE
-RELEASED_VARIABLE = "STANDFAST_ADDRESS_RELEASED"  # set to 1 if another node has removed the address just now
+RELEASED_VARIABLE = "STANDFAST_ADDRESS_RELEASED"  # set to 1 if its last holder has removed or forfeited it
 NO_ROOM = frozenset((errno.ENOSPC, errno.EDQUOT, errno.EFBIG))
 LINK_BYTES_MAX = 59
 """Longest symbolic link target that needs no disk block, and so can be written when /run is full.

@@ -99,6 +99,7 @@ DEPARTURE_MARKS_SINCE = 7  # the store marks a node that has given up its votes,
 WATCHDOG_DRILL_SINCE = 7  # a drill tests the watchdog device without the watcher, and its result is stored
 PROVEN_COPIES_SINCE = 7  # an election distrusts log that only a copy outside the replication record has
 RENAMED_RECORDS_SINCE = 7  # the replication record follows a rename of its service
+STUCK_STOPS_SINCE = 7  # a primary with requires="quorum" is replaced although its node cannot stop it
 PROVISIONAL_FORCE_SINCE = 7  # a forced promotion ends with its command
 OWN_FREEZES_SINCE = 7  # the end of a node's maintenance leaves a service frozen that had stopped before it
 

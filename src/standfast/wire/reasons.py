@@ -342,6 +342,7 @@ class ReasonCode(Enum):
 
 
 OWNER_LOST = ReasonCode.TEXT(text="its node was lost, and it requires only quorum")
+STOP_STUCK = ReasonCode.TEXT(text="its node cannot stop the failed database, which requires only quorum")
 DAEMON_HUNG = ReasonCode.TEXT(text="its daemon does not answer, although its corosync does")
 DISABLING_FAILURES = frozenset(
     {

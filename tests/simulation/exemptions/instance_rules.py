@@ -95,6 +95,28 @@ def deposed_primary_and_followers(case):
     return history.start(PRIMARY, 2, victims=victims)
 
 
+@exemption(
+    "K1 R1",
+    inside=[(DETACHING, "failed", 0), (DETACHING, "begun", 3_000)],
+    outside=[(DETACHING, "begun", 2_999), *((db, "failed", 0) for db in NOT_DETACHING)],
+)
+def stuck_primary_and_followers(case):
+    settings, demotion, ms = case
+    history = History(define_db(**settings), define(APP, colocate(service=DB, role=Role.PRIMARY)))
+    history.start(COPY1, 1).start(COPY2, 2).start(PRIMARY, 1).start(APP, 1)
+    (history.fail_stop if demotion == "failed" else history.begin_stop)(PRIMARY, 1)
+    return history.wait(ms).start(PRIMARY, 2)
+
+
+@exemption("V1", inside=[(REPLICATED, True)], outside=[(REPLICATED, False), (None, True)])
+def second_follower_beside_a_stuck_stop(case):
+    replication, is_stopping = case
+    follower = define(APP, colocate(service=DB, role=Role.PRIMARY), requires_fencing=False)
+    history = History(define_db(replication=replication, requires_fencing=False), follower).start(APP, 1)
+    history.wait(60_000)
+    return (history.fail_stop(APP, 1) if is_stopping else history).start(APP, 2)
+
+
 @exemption("K2", inside=[DETACHING], outside=NOT_DETACHING)
 def unfenced_copy(settings):
     history = History(define_db(**settings)).start(COPY1, 1).start(COPY2, 2).add(steps.PowerOff, 1)

@@ -69,6 +69,9 @@ def _index_possible_holders(state: ClusterState, new: Cluster) -> dict[NodeId, s
         r for r in state.services if r.name in build_waiver(state.config).keys and r.owner and not r.frozen
     )
     holders = {n: "wait until it has stopped on" for r in released for n in r.may_run_on if n != r.owner}
+    holders |= {
+        member.nodeid: "wait until it has stopped on" for member in state.members if member.stuck_stops
+    }
     for victim in state.fence.victims:
         holders[victim.nodeid] = "let that node rejoin, or power it off and run: standfast fence confirm"
     if state.ballot.table.arbiter:  # even a fenced node can start alone from its old file

@@ -1,12 +1,16 @@
 """Describes a victim for operators: the progress of fencing, the services that wait for it, and the remedy."""
 
+from itertools import filterfalse
+
 from standfast.cluster.fencing.fence_deferral import find_reported_deferral, has_fencing_failed
 from standfast.cluster.fencing.fence_delays import compute_startup_grace_s
 from standfast.cluster.fencing.offline_nodes import is_exempt_from_fencing, list_unstopped_services
 from standfast.cluster.fencing.service_release import awaits_network_probe
+from standfast.cluster.fencing.stuck_stops import list_released_instances
 from standfast.cluster.membership import list_services_awaiting_fencing
 from standfast.cluster.state import ClusterState
 from standfast.conf.checks.quorum_services import list_required_services
+from standfast.conf.instances import is_primary
 from standfast.conf.model import walk_resources
 from standfast.fencing.domain import Victim
 from standfast.fencing.requested_fencing import find_running_fence_request
@@ -109,8 +113,12 @@ def build_fencing_progress(victim: Victim, state: ClusterState, *, is_decided: b
 
 
 def describe_unstopped_services(state: ClusterState, nodeid: NodeId) -> WarningFields | None:
-    """Return the warning for a node on which a stop has failed after a merge, or None."""
-    if not (names := list_unstopped_services(state, nodeid)):
+    """Return the warning for a node on which a stop has failed after a merge or a failover, or None."""
+    member = state.member(nodeid)
+    released = list_released_instances(state, member) if member else []
+    # A primary role is covered by the problem of its copy.
+    names = [*list_unstopped_services(state, nodeid), *filterfalse(is_primary, released)]
+    if not names:
         return None
     listed = f"{len(names)} services" if len(names) > SERVICES_MAX else ", ".join(names)
     runs_elsewhere = any(record.owner and record.name in names for record in state.services)

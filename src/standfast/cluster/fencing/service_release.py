@@ -1,6 +1,7 @@
-"""Releases the services with requires="quorum" from a lost node, without waiting for its fencing.
+"""Releases the services with requires="quorum" from a node, without waiting for its fencing or their stop.
 
-Part of `decide` and `apply`. See docs/dev/decisions/requires-quorum.md.
+A lost node gives up all of them. A member gives up a failed primary and its followers, if it reports that their stops
+hang or have failed (stuck_stops.py). Part of `decide` and `apply`. See docs/dev/decisions/requires-quorum.md.
 """
 
 from collections.abc import Collection
@@ -14,19 +15,25 @@ from standfast.cluster.fencing.fence_waivers import (
     requires_fencing,
 )
 from standfast.cluster.proposal import ReleaseServices
-from standfast.cluster.state import GRACE_MS, ClusterState
+from standfast.cluster.state import GRACE_MS, ClusterState, Member
+from standfast.conf.instances import is_copy
 from standfast.fencing.domain import Victim, update_victim
 from standfast.ids import NodeId, ServiceName
 from standfast.services.state.failed_nodes import forget_departed_node
 from standfast.services.state.handover import Handovers
-from standfast.services.state.record import ServiceRecord, ServiceState, add_possible_host
+from standfast.services.state.record import ServiceRecord, ServiceState, add_possible_host, is_assigned
 from standfast.services.state.transitions import mark_gone_from_node, update_state_dependent_fields
-from standfast.wire.reasons import EXPULSIONS, LAST_SEEN_STOPPING, NO_REASON, OWNER_LOST
+from standfast.wire.reasons import EXPULSIONS, LAST_SEEN_STOPPING, NO_REASON, OWNER_LOST, STOP_STUCK, Reason
 
 
 def propose_releases(state: ClusterState, hosts: Collection[NodeId], now_ms: int) -> list[ReleaseServices]:
     """Propose the releases that are due. A node among `hosts` that has not joined yet gets time to start its daemon."""
-    return [
+    stuck = [
+        ReleaseServices(nodeid=member.nodeid, generation=0, because=STOP_STUCK)
+        for member in state.members
+        if member.stuck_stops and _list_stuck_services(state, member)
+    ]
+    return stuck + [
         ReleaseServices(nodeid=victim.nodeid, generation=victim.generation, because=victim.reason)
         for victim in state.fence.victims
         if (victim.incarnation or victim.nodeid not in hosts or now_ms >= victim.since_ms + GRACE_MS)
@@ -71,6 +78,8 @@ def list_due_services(state: ClusterState, victim: Victim) -> set[ServiceName]:
 
 def release_services(state: ClusterState, proposal: ReleaseServices) -> ClusterState:
     """Apply a release. The services are chosen again, because the configuration may have changed since the proposal."""
+    if (member := state.member(proposal.nodeid)) is not None:
+        return _release_from_node(state, _list_stuck_services(state, member), member.nodeid, STOP_STUCK)
     victim = state.fence.victim(proposal.nodeid)
     if (
         victim is None
@@ -78,17 +87,8 @@ def release_services(state: ClusterState, proposal: ReleaseServices) -> ClusterS
         or not (names := list_due_services(state, victim))
     ):
         return state
-
-    def release(record: ServiceRecord) -> ServiceRecord:
-        record = forget_departed_node(record, victim.nodeid)
-        gone = mark_gone_from_node(record, victim.nodeid, OWNER_LOST, state.wall_s)
-        return update_state_dependent_fields(record, gone)
-
-    return replace(
-        state,
-        services=tuple(release(record) if record.name in names else record for record in state.services),
-        fence=update_victim(state.fence, replace(victim, is_released=True)),
-    )
+    state = _release_from_node(state, names, victim.nodeid, OWNER_LOST)
+    return replace(state, fence=update_victim(state.fence, replace(victim, is_released=True)))
 
 
 def index_stranded_services(state: ClusterState) -> dict[ServiceName, NodeId]:
@@ -127,3 +127,24 @@ def revoke_releases(state: ClusterState, redefined: Collection[ServiceName]) -> 
             services = (add_possible_host(r, victim.nodeid) if r.name in names else r for r in state.services)
             state = replace(state, services=tuple(services))
     return state
+
+
+def _list_stuck_services(state: ClusterState, member: Member) -> set[ServiceName]:
+    """Return the instances to release from a member. Its copy stays, since no other node could run it."""
+    names = set(member.stuck_stops).intersection(list_releasable_services(state, member.nodeid))
+    return {name for name in names if not (is_copy(name) or is_assigned(state.service(name), member.nodeid))}
+
+
+def _release_from_node(
+    state: ClusterState, names: Collection[ServiceName], nodeid: NodeId, because: Reason
+) -> ClusterState:
+    def release(record: ServiceRecord) -> ServiceRecord:
+        record = forget_departed_node(record, nodeid)
+        if because == STOP_STUCK and record.state is ServiceState.FAILED and record.may_run_on == (nodeid,):
+            record = replace(record, because=because)  # its recovery must not claim that it has stopped
+        return update_state_dependent_fields(
+            record, mark_gone_from_node(record, nodeid, because, state.wall_s)
+        )
+
+    services = tuple(release(record) if record.name in names else record for record in state.services)
+    return replace(state, services=services) if names else state

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.entry import Inventory
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
+from standfast.cluster.replicas.primary_followers import index_stuck_hosts
 from standfast.cluster.replicas.replica_set import ReplicationRecord
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, is_primary, make_primary_name
@@ -63,14 +64,15 @@ def stop_deposed_role(found: FoundRunning, state: ClusterState, me: NodeId) -> F
 
 
 def list_unfenced_primaries(state: ClusterState, view: CloneView) -> list[str]:
-    """Return the lost nodes that may still acknowledge writes although the primary role was released.
+    """Return the lost or stuck nodes that may still acknowledge writes although the primary role was released.
 
     Without a verified record, that can be any of them, even one that has since been left without a copy.
     """
     replicas = state.replicas[view.name]
     known = replicas.record.primary.node if replicas.record and replicas.is_verified else None
-    lost = (state.name_of(victim.nodeid) for victim in state.fence.victims)
-    return [node for node in lost if view.requires_quorum and known in (None, node)]
+    stuck = sorted(index_stuck_hosts(state).get(make_primary_name(view.name), ()))
+    nodes = map(state.name_of, (*(victim.nodeid for victim in state.fence.victims), *stuck))
+    return [node for node in nodes if view.requires_quorum and known in (None, node)]
 
 
 def describe_absent_rival(state: ClusterState, name: ServiceName, *, is_promoted: bool) -> str:

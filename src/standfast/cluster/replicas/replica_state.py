@@ -262,7 +262,12 @@ def _hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
     if not set(silent).issubset(list_bypassed_nodes(state)):
         return Election((), ReasonCode.REPLICA_AWAITS_POSITIONS(nodes=join_nodes(silent)))
     expected = silent + [node for node, report in reports.items() if report.state is ReplicaState.RECOVERING]
-    expected += [node for node, copy in view.copies.items() if copy.intent and node not in reports]
+    stuck = {name for member in state.members for name in member.stuck_stops}
+    expected += [
+        node
+        for node, copy in view.copies.items()
+        if copy.intent and node not in reports and copy.name not in stuck
+    ]
     is_compared = not (replicas.is_verified and record and record.identity) or has_force_lapsed(
         state, view.name
     )

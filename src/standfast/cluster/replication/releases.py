@@ -209,6 +209,7 @@ FIELDS_SINCE: dict[str, int] = {
     "ConfigRequest.restores": 6,
     "Hello.serves_alone": 6,
     "ReplicationRecord.is_provisional": 7,
+    "Member.stuck_stops": 7,
 }
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 
@@ -360,6 +361,7 @@ KINDS_SINCE: dict[str, int] = {
     "GuestDisks": 6,
     "DiskImage": 6,
     "RollbackPoint": 6,
+    "StuckStopsReported": 7,
 }
 """The version that added a record type, an enumeration or one of its values ("ServiceState.paused").
 

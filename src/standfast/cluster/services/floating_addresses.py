@@ -89,7 +89,10 @@ def index_possible_holders(state: ClusterState, me: NodeId) -> dict[ServiceName,
     holder, which costs only a needless announcement.
     """
     return {
-        name: (record.may_run_on, [(member.incarnation, member.status) for member in state.members])
+        name: (
+            record.may_run_on,
+            [(member.incarnation, member.status, name in member.stuck_stops) for member in state.members],
+        )
         for name in _list_quorum_services(state.config)
         if (record := state.service(name)) is not None and record.owner == me
     }

@@ -14,6 +14,7 @@ from standfast.cluster.attributes.values import build_placement_attributes
 from standfast.cluster.impairment import find_epoch_obstacle, index_agent_shortages, index_impairments
 from standfast.cluster.maintenance.freeze_requests import list_scheduler_requests
 from standfast.cluster.replicas.availability import index_fallback_copies
+from standfast.cluster.replicas.primary_followers import index_stuck_hosts
 from standfast.cluster.replicas.replica_set import ReplicaSet
 from standfast.cluster.services.copy_checks import index_stale_secondaries, index_unserving_copies
 from standfast.cluster.services.failback_delay import index_membership_times_ms
@@ -169,6 +170,7 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
             drained=(),
             without_manager=without_manager,
             released=frozenset([victim.nodeid for victim in state.fence.victims if victim.is_released]),
+            stuck_hosts=index_stuck_hosts(state),
             places=None,
             obstacles=obstacles,
             impaired=index_impairments(state) if state.protocol >= IMPAIRMENT_SINCE else {},

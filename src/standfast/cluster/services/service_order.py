@@ -10,6 +10,7 @@ from functools import cached_property
 from standfast.cluster.fencing.fence_waivers import requires_fencing
 from standfast.cluster.impairment import index_agent_shortages
 from standfast.cluster.node_work import NodeWork
+from standfast.cluster.replicas.primary_followers import index_stuck_hosts
 from standfast.cluster.replicas.switchover import list_departing_addresses
 from standfast.cluster.roles.role_state import list_primaries
 from standfast.cluster.roles.successors import iter_awaited_checks
@@ -94,13 +95,15 @@ class ClusterOrder:
     def iter_awaited_followers(self, record: ServiceRecord) -> Iterator[ServiceRecord]:
         """Yield the instances that must share a node with this starting one, but may still run on another.
 
-        A leader with requires="quorum" does not wait for what is on a lost node.
+        A leader with requires="quorum" does not wait for what is on a lost node, nor a primary for what is beside a
+        copy whose stop is stuck.
         """
         for name, rule in self.graph.followers.get(record.name, ()):
             other = self._state.service(name)
             if other is not None and other.may_run_on and not other.frozen:
                 leaders = self.graph.targets.list_records(self._state.service, rule.service, rule.role)
                 hosts = set(get_constraining_hosts(other)) - {leader.owner for leader in leaders}
+                hosts -= index_stuck_hosts(self._state).get(record.name, frozenset())
                 if hosts and (
                     requires_fencing(self._state.config, record.name) or any(map(self._state.member, hosts))
                 ):

@@ -60,7 +60,8 @@ def retry_failed_stop(
     if record is None or record.state is ServiceState.DISABLED:
         return None
     has_failed = record.state is ServiceState.FAILED and record.failed_stop is not None
-    if not has_failed and record.name not in list_unstopped_services(state, me):
+    is_stuck = (member := state.member(me)) is not None and record.name in member.stuck_stops
+    if not (has_failed or is_stuck) and record.name not in list_unstopped_services(state, me):
         return None
     if work.phase is not Phase.BROKEN or record.intent is not None or record.frozen or state.locked:
         return None

@@ -152,7 +152,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         "has_been_online": STORED,
         "joined_ms": Rebuilt("the stored time of the join, if a service has a failback delay"),
         **_declare(_INVENTORY, "watchdog_ms offered_version manager_stopped awaits_readiness"),
-        **_declare(_REPORT, "readiness has_alert_service"),
+        **_declare(_REPORT, "readiness has_alert_service stuck_stops"),
         **_declare(_REPORT, "remarks storage resources links_and_mounts store_error uses_dlm uses_locks"),
         **_declare(_REQUEST, "leaving removing is_being_removed survey"),
         "killed": Lost("an absent node is fenced, and a service that could not be stopped stays failed"),

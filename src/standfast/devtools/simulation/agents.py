@@ -11,7 +11,7 @@ from random import Random
 from msgspec.structs import replace
 
 from standfast.cluster.participant_events import Event
-from standfast.conf.instances import get_configured_name, make_primary_name
+from standfast.conf.instances import get_configured_name, is_copy, make_primary_name
 from standfast.conf.model import Cluster
 from standfast.devtools.simulation.chronicle import (
     ActualState,
@@ -190,6 +190,15 @@ class ServiceAgents:
         if machine.daemon is not None and rng.randrange(2):
             self._time.call_in(rng.randint(*TOLD_MS), partial(machine.daemon.services.check_now, name))
 
+    def stall_server(self, machine: Machine, service: ServiceName) -> None:
+        """Fail a copy without ending its server, which therefore remains writable."""
+        assert self.database is not None
+        for name in [name for name, resource in machine.resources.items() if resource.service == service]:
+            self.resources.fail(machine, name)
+            if machine.daemon is not None:
+                self._time.call_in(TOLD_MS[1], partial(machine.daemon.services.check_now, name))
+        self.database.keep_writable(machine)
+
     def handle_power_loss(self, machine: Machine) -> None:
         """Nothing runs on a machine without power; a guest may just have left it."""
         for call in machine.calls:
@@ -242,6 +251,13 @@ class ServiceAgents:
 
     def _draw_outcome(self, machine: Machine, call: AgentCall) -> tuple[int, AgentOutcome]:
         rng = self._get_rng(machine)
+        if (disk := machine.hung_disk) is not None and (
+            is_copy(call.service) or (disk.affects_followers and call.operation is AgentOperation.STOP)
+        ):
+            is_stopping = call.operation in (AgentOperation.STOP, AgentOperation.DEMOTE)
+            hangs = disk.stop_hangs and is_stopping and call.resource in machine.resources
+            if call.starts or call.resource in machine.resources:
+                return (HANG_MS, TIMEOUT) if hangs else (rng.randint(*LOOK_MS), FAILURE)
         if call.operation in (AgentOperation.STATUS, AgentOperation.RECONFIG, AgentOperation.REPLICATE):
             return rng.randint(*LOOK_MS), SUCCESS
         fails = rng.randrange(100) < (

@@ -21,7 +21,7 @@ from standfast.devtools.sim_engine.sim import SimEngineHandle
 from standfast.devtools.simulation.chronicle import ActualState, ClaimedIdentity, Notified
 from standfast.devtools.simulation.config.configs import add_foreign_node, build_initial_config
 from standfast.devtools.simulation.event_loop import VirtualLoop
-from standfast.devtools.simulation.faults.fault import Agents
+from standfast.devtools.simulation.faults.fault import Agents, HangPrimaryDisk
 from standfast.devtools.simulation.scenario import Scenario
 from standfast.fencing.domain import AttemptId
 from standfast.fencing.two_node_race import RaceHistory
@@ -140,6 +140,7 @@ class Machine:
         self.score: str | None = "100"  # the promotion score that its agents report
         self.health: str | None = "2"  # the result of its health check
         self.failing_actions: set[str] = set()
+        self.hung_disk: HangPrimaryDisk | None = None
         self.lock_holders: dict[str, Claim] = {}  # by claim ID
         self.calls: list[AgentCall] = []
         self.notes_lost = False  # of what may run here

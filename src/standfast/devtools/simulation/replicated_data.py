@@ -51,6 +51,7 @@ class Server:
         self.ready_ms = 0  # the end of its recovery or seed
         self.stalled_until_ms = 0
         self.prepared_ms = 0  # the end of its checkpoint before a switchover
+        self.outlives_failure = False  # it runs although its copy has failed, until it loses the role
         self.conditions: tuple[ReplicaCondition, ...] = ()
         self.replay_lag = 0
         self.old_source, self.detached_ms = "", 0  # its receiver outlasts an order until then
@@ -58,7 +59,9 @@ class Server:
     @property
     def is_up(self) -> bool:
         """Whether the server can answer."""
-        return self.machine.frozen_since is None and ActualState.WHOLE in self.machine.services.values()
+        has_survived = self.outlives_failure and bool(self.machine.roles)
+        is_running = has_survived or ActualState.WHOLE in self.machine.services.values()
+        return self.machine.frozen_since is None and is_running
 
     @property
     def is_writable(self) -> bool:
@@ -110,6 +113,10 @@ class ReplicatedDatabase:
     def impair(self, node: str, *conditions: ReplicaCondition, replay_lag: int = 0) -> None:
         """Make a copy report these conditions, and this much to replay, from now on."""
         self._servers[node].conditions, self._servers[node].replay_lag = conditions, replay_lag
+
+    def keep_writable(self, machine: Machine) -> None:
+        """Let a primary accept writes until it is demoted or stopped, although its copy has failed."""
+        self._servers[machine.name].outlives_failure = True
 
     def erase(self, machine: Machine, *, data: bool, records: bool) -> None:
         """Erase files of a machine that is off. The last copy of the data is spared."""
@@ -164,7 +171,7 @@ class ReplicatedDatabase:
             for standby in self._list_followers(server) if operation is AgentOperation.DEMOTE else ():
                 self._send_log(server, standby)
             server.is_promoted, server.order = False, ReplicaOrder(node=machine.name)
-            server.detached_ms = 0
+            server.detached_ms, server.outlives_failure = 0, False
             server.ready_ms = self._time.now_ms + self._rng.choice((0, 0, 0, 700))
         return outcome
 

@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from standfast.cluster.participant import Participant
 from standfast.cluster.replicas.clone_view import CloneView
+from standfast.cluster.replicas.primary_followers import may_take_claimed_address
 from standfast.cluster.replicas.switchover import is_switchover_planned, list_primary_addresses
 from standfast.ids import ServiceName
 from standfast.services.state.record import ServiceState
@@ -45,9 +46,15 @@ class SwitchoverOutages:
                 self._demotions.pop(clone, None)
 
     def is_address_released(self, service: ServiceName) -> bool:
-        """Return True for a starting virtual IP that needs no probe, because the former primary has just removed it."""
-        state = self._get_participant().session.state
-        if state is None or state.fence.victims:
+        """Return True for a starting virtual IP that needs no probe, because the former primary has given it up.
+
+        That node has just removed the address in a switchover, or was replaced without its stop.
+        """
+        if (state := self._get_participant().session.state) is None:
+            return False
+        if may_take_claimed_address(state, service):
+            return True
+        if state.fence.victims:
             return False
         return any(service in found.addresses for found in map(self._find_recent, self._demotions) if found)
 

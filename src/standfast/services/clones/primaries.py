@@ -94,11 +94,14 @@ def find_promotion_obstacle(primary: ServiceRecord, context: SchedulerContext) -
 
     A copy that has failed or is out of reach may act as a primary, and one that is starting may have the newest data,
     unless a primary has served since its start began. A switchover can wait, and so waits for that one too.
+    With requires="quorum", the election itself rules out that a copy whose stop is stuck acknowledges a write.
     """
     counts, reachable = get_counts(context.placement), context.reachable
     obstacle = NO_REASON
     for copy in counts.targets.list_records(counts.get_record, get_configured_name(primary.name), Role.ANY):
         for nodeid in copy.may_run_on if copy.owner is None else (copy.owner,):
+            if nodeid in context.placement.stuck_hosts.get(primary.name, ()):
+                continue
             node = context.placement.names.get(nodeid, str(nodeid))
             if nodeid in context.victims:
                 return ReasonCode.PROMOTION_AWAITS_FENCING(node=node)

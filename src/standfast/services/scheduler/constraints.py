@@ -82,8 +82,9 @@ class Constraints:
         attributes: Mapping[NodeId, Mapping[str, str]],
         checked: Collection[str],
         released: frozenset[NodeId],
+        stuck_hosts: Mapping[ServiceName, frozenset[NodeId]],
     ) -> None:
-        self._released = released
+        self._released, self._stuck_hosts = released, stuck_hosts
         self._counts, self._attributes, self._checked = counts, attributes, checked
         self._index, self._units = counts.rules, counts.rules.units
 
@@ -357,12 +358,13 @@ class Constraints:
     def _list_fixed_followers(self, name: ServiceName) -> list[ServiceRecord]:
         """Return the direct and indirect followers that claim a node and cannot be taken off it.
 
-        A follower on a lost node does not hold a leader that has been released from that node.
+        A follower on a lost or stuck node does not hold a leader that has been released from that node.
         """
         seen, fixed = {name}, []
         stack = list(self._units.get(name, _NO_RULES).followers)
-        leader = self._counts.get_record(name) if self._released else None
-        left = self._released.difference(leader.may_run_on if leader else ())
+        released = self._released.union(self._stuck_hosts.get(name, ()))
+        leader = self._counts.get_record(name) if released else None
+        left = released.difference(leader.may_run_on if leader else ())
         while stack:
             record = self._counts.get_record(stack.pop())
             if (

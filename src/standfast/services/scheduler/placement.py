@@ -71,6 +71,9 @@ class PlacementContext(Struct, frozen=True):
     score_attributes: Mapping[ServiceName, tuple[str, ...]] = {}  # the promotion scores of each clone
     conflicts: ConflictIndex = {}
     released: frozenset[NodeId] = frozenset()  # lost nodes whose services with requires=quorum may fail over
+    stuck_hosts: Mapping[
+        ServiceName, frozenset[NodeId]
+    ] = {}  # members that each primary role does not wait for
     config_version: int = 0
     places_units: bool = True  # False while a member's release cannot record failed and awaited nodes
     obstacles: Mapping[ServiceName, Mapping[NodeId, str]] = {}  # why an instance is not ready on a node
@@ -286,7 +289,9 @@ def _explain_conflict(name: ServiceName, context: PlacementContext, *, is_runnin
 
 def make_constraints(context: PlacementContext) -> Constraints:
     """Return the evaluator of constraints."""
-    return Constraints(get_counts(context), context.attributes, context.checked, context.released)
+    return Constraints(
+        get_counts(context), context.attributes, context.checked, context.released, context.stuck_hosts
+    )
 
 
 def build_constraints(name: ServiceName, context: PlacementContext) -> Constraints | None:

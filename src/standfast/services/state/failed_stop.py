@@ -6,7 +6,7 @@ from standfast.conf.model import Recovery, Service
 from standfast.services.scheduler.operator_advice import format_clusvcadm_command
 from standfast.services.state.proposal import FinishOperation
 from standfast.services.state.record import FailedStop, Goal, ServiceRecord, ServiceState
-from standfast.wire.reasons import ReasonCode
+from standfast.wire.reasons import STOP_STUCK, ReasonCode
 
 
 def remember_stop_goal(before: ServiceRecord, after: ServiceRecord) -> ServiceRecord:
@@ -49,7 +49,8 @@ def recover_failed_stop(record: ServiceRecord, service: Service) -> FinishOperat
             ReasonCode.DISABLED_BY_POLICY(reason=record.because, command=command),
         )
     else:
-        cleared, disabled = ReasonCode.FAILED_STOP_CLEARED(), ReasonCode.FAILED_STOP_DISABLED(command=command)
+        cleared = STOP_STUCK if record.because == STOP_STUCK else ReasonCode.FAILED_STOP_CLEARED()
+        disabled = ReasonCode.FAILED_STOP_DISABLED(command=command)
     return FinishOperation(
         service=record.name,
         generation=record.generation,

@@ -214,6 +214,13 @@ def is_guest(name: ServiceName) -> bool:
     return get_instance_kind(name) is InstanceKind.VM
 
 
+def is_assigned(record: ServiceRecord | None, nodeid: NodeId) -> bool:
+    """Return True if the service is starting or started on the node."""
+    if record is None or record.owner != nodeid:
+        return False
+    return record.state in (ServiceState.STARTING, ServiceState.STARTED)
+
+
 def get_migration_target(record: ServiceRecord) -> NodeId | None:
     """Return the target node of a migrating service, or None if the service is not migrating.
 

@@ -454,6 +454,17 @@ class LosePrimary(Struct, frozen=True, tag=True):
     ms: int
 
 
+class HangPrimaryDisk(Struct, frozen=True, tag=True):
+    """The data disk of each primary hangs for `ms`: its checks fail, and it can be neither demoted nor stopped.
+
+    The server keeps accepting writes, as if the disk resumed at the worst moments.
+    """
+
+    ms: int
+    stop_hangs: bool = False  # otherwise it fails at once
+    affects_followers: bool = False  # they cannot be stopped on that machine either
+
+
 class Aimed(Struct, frozen=True, tag=True):
     """A fault that ignores `skip` trigger events, fires `wait_ms` after the next one, and lasts `ms`."""
 
@@ -527,6 +538,7 @@ ServiceFault = (
     | ServiceDies
     | InstanceDies
     | RoleActionsFail
+    | HangPrimaryDisk
     | ResourceBroken
     | AgentsDiffer
     | AgentsFail

@@ -8,7 +8,13 @@ from msgspec.structs import replace
 
 from standfast.cluster.attributes.values import list_attributes
 from standfast.cluster.participant_events import AttributeSubmitted
-from standfast.conf.instances import get_configured_name, list_instances, make_copy_name, make_primary_name
+from standfast.conf.instances import (
+    get_configured_name,
+    is_copy,
+    list_instances,
+    make_copy_name,
+    make_primary_name,
+)
 from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.config.configs import apply_config_update, change_fence_disks, service_name
 from standfast.devtools.simulation.config.policy_configs import HEALTH, edit_policy
@@ -148,6 +154,19 @@ def _lose_primaries(world: World, blow: Blow, ms: int) -> None:
             _apply_fault_effect(world, machine, blow, ms)
 
 
+def _hang_primary_disks(world: World, fault: faults.HangPrimaryDisk) -> None:
+    def resume(machine: Machine) -> None:
+        machine.hung_disk = None
+
+    for machine in world.machines.values():
+        if machine.roles and machine.hung_disk is None:
+            world.time.log_line(f"FAULT the data disk of {machine.name} hangs for {fault.ms} ms")
+            machine.hung_disk = fault
+            world.time.call_in(fault.ms, partial(resume, machine))
+            for name in filter(is_copy, sorted(machine.services)):
+                world.agents.stall_server(machine, name)
+
+
 def _cut_power(world: World, fault: faults.PowerCut) -> None:
     for machine in world.machines.values():
         world.power_off(machine)
@@ -201,6 +220,8 @@ def _inject_service_fault(world: World, fault: faults.ServiceFault) -> None:
                 # Both runs that S9 compares must have the same crash.
                 rng = Random(fault.number) if world.scenario.operations else None
                 world.agents.crash_resource(machines[fault.nodeid], local[fault.number % len(local)], rng)
+        case faults.HangPrimaryDisk():
+            _hang_primary_disks(world, fault)
         case faults.RoleActionsFail():
             machines[fault.nodeid].failing_actions.add(fault.action)
             world.time.call_in(fault.ms, machines[fault.nodeid].failing_actions.clear)
@@ -277,6 +298,8 @@ def _record_conditions(world: World, fault: Fault) -> None:
         case faults.Defect():
             ms = 0
         case faults.AgentsFail() | faults.RoleActionsFail() | faults.ResourceBroken() | faults.CrashLoop():
+            ms = fault.ms
+        case faults.HangPrimaryDisk():
             ms = fault.ms
         case faults.AgentsDiffer() | faults.DiskFull():
             nodes, ms = (fault.nodeid,), fault.ms

@@ -37,7 +37,7 @@ class InstanceCount(InstanceRule):
         lost = [
             o for o in self.instances.unfenced if (o.service, o.is_primary) == (one.service, one.is_primary)
         ]
-        others = [o for o in self.instances.list_peers(one) + lost if not one.may_ignore(o)]
+        others = [o for o in self.instances.list_peers(one) + lost if not self.instances.may_ignore(one, o)]
         if not clones and not all(service.requires_fencing for service in one.list_definitions()):
             others = [o for o in others if all(service.requires_fencing for service in o.list_definitions())]
         if len(others) >= limit:
@@ -64,7 +64,7 @@ class Promotion(InstanceRule):
             if (
                 lost.service == one.service
                 and lost.nodeid in one.decision.victims
-                and not one.may_ignore(lost)
+                and not self.instances.may_ignore(one, lost)
             ):
                 yield f"{one} is promoted before {lost} is fenced"
 

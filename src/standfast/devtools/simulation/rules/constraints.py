@@ -40,7 +40,7 @@ class Colocation(InstanceRule):
             return
         for other in instances.present.values():
             is_elsewhere = other.nodeid != one.nodeid and other.service not in instances.frozen
-            if one.may_ignore(other):
+            if instances.may_ignore(one, other):
                 continue
             if is_elsewhere and any(map(one.is_target_of, other.list_constraints(Relation.COLOCATE))):
                 yield f"{one} starts while its follower {other} is still there"

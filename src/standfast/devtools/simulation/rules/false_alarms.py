@@ -16,7 +16,7 @@ from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster, walk_resources
 from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.config.structural_edits import MISSING_TYPE
-from standfast.devtools.simulation.rules.instances import InstanceRule, Instances
+from standfast.devtools.simulation.rules.instances import HANGING_STOP_MS, InstanceRule, Instances
 from standfast.devtools.simulation.rules.interruptions import find_failure
 from standfast.devtools.simulation.rules.node_faults import RECOVERY_MS
 from standfast.ids import NodeId, ServiceName
@@ -55,6 +55,9 @@ class FalseAlarm(InstanceRule):
             self._started_ms[get_configured_name(step.service)] = step.at_ms
         if isinstance(step, steps.ServiceActionEnded) and not (step.start or step.ok):
             self._events[f"node{step.nodeid}"].add("failed stop")
+        for one in self.instances.present.values() if isinstance(step, steps.ProblemsShown) else ():
+            if one.stop_began_ms + HANGING_STOP_MS <= step.at_ms:
+                self._events[f"node{one.nodeid}"].add("failed stop")
         if isinstance(step, steps.OperatorRequestSent | steps.AttributeChanged):
             self._events[""].add("change")
         match step:

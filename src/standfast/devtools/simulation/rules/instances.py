@@ -24,6 +24,7 @@ from standfast.resources.agent_call import AgentOperation
 
 LAG_MS = 300  # until a report has reached every node
 DETECTION_MS = 2_000  # until all nodes know the outcome of a partition or a suspension
+HANGING_STOP_MS = 3_000  # a stop that lasts this long may count as hung, on the fastest simulated clock
 
 Key = tuple[ServiceName, NodeId]
 
@@ -40,6 +41,7 @@ class Instance(Struct, kw_only=True, eq=False):
     started_ms: float = inf
     failed_ms: float = inf
     stop_began_ms: float = inf
+    gone_ms: float = inf
     believed_until_ms: float = inf  # until then, other nodes may take it for running
     stop_goal: str = ""  # of the coordinator's decision to stop it
     was_found_stopped: bool = False  # it crashed while it was not managed, which counts as a stop
@@ -75,16 +77,6 @@ class Instance(Struct, kw_only=True, eq=False):
         """Return those of its requirements that have this relation."""
         rules = self.list_requirements(with_soft=with_soft)
         return [rule for rule in rules if isinstance(rule, Constraint) and rule.relation is relation]
-
-    def may_ignore(self, lost: "Instance") -> bool:
-        """Return True for a replicated primary with requires="quorum" that was chosen while the other's node was lost."""
-        return (
-            self.is_primary
-            and lost.nodeid in self.decision.victims
-            and all(
-                s.clone and s.clone.replication and not s.requires_fencing for s in self.list_definitions()
-            )
-        )
 
     def is_target_of(self, rule: Constraint) -> bool:
         """Return True if the rule refers to it. Any copy may be a secondary."""
@@ -163,6 +155,23 @@ class Instances:
             and not {other.nodeid, instance.nodeid} & self.cut_off
             and (other.service, other.is_primary) == (instance.service, instance.is_primary)
         ]
+
+    def may_ignore(self, one: Instance, other: Instance) -> bool:
+        """Return True if `one` is a replicated primary with requires="quorum" that need not wait for `other`.
+
+        When it was chosen, the other's node was lost, or a stop of the database was hanging or had failed there.
+        """
+        definitions = one.list_definitions()
+        if not one.is_primary or not all(
+            s.clone and s.clone.replication and not s.requires_fencing for s in definitions
+        ):
+            return False
+        return other.nodeid in one.decision.victims or any(
+            life.nodeid == other.nodeid
+            and life.gone_ms >= one.decision.at_ms - LAG_MS
+            and (life.is_stuck or life.stop_began_ms + HANGING_STOP_MS <= min(self.now_ms, life.gone_ms))
+            for life in self.lives[one.service]
+        )
 
     def list_believed(self, rule: Constraint, since_ms: float) -> list[Instance]:
         """Return the rule's targets that a node may have taken for running or assigned since then."""
@@ -256,7 +265,7 @@ class Instances:
             case steps.PowerOff():
                 self._troubles[step.nodeid].pop("suspended", None)
                 for key in [key for key in self.present if key[1] == step.nodeid]:
-                    self.present[key].truth = None
+                    self.present[key].truth, self.present[key].gone_ms = None, step.at_ms
                     lost = self.present.pop(key)
                     if step.nodeid not in self.cut_off:
                         self.unfenced.append(lost)
@@ -289,7 +298,7 @@ class Instances:
         key = step.service, step.nodeid
         if (one := self.present.pop(key, None) or self.assigned.get(key)) is None:
             return
-        one.truth = step.truth
+        one.truth, one.gone_ms = step.truth, step.at_ms if step.truth is None else inf
         if step.truth is not None:
             self.present[key] = one
         if step.truth is ActualState.WHOLE:

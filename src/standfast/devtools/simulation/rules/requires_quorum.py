@@ -9,6 +9,7 @@ from itertools import combinations
 from math import inf
 
 from standfast.conf.instances import is_copy, make_primary_name
+from standfast.conf.policy_model import Constraint, Role
 from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.chronicle import Step
 from standfast.devtools.simulation.rules.quorate import STOP_BOUND_MS
@@ -26,10 +27,19 @@ class QuorumServices:
 
     def __init__(self) -> None:
         self._known: set[tuple[NodeId, ServiceName]] = set()
+        self.primary_followers: set[ServiceName] = set()  # of a replicated primary
 
     def record_config(self, step: steps.ConfigActivatedOnNode) -> None:
         """Record the configuration that a machine uses from now on."""
+        replicated = {
+            service.name for service in step.services if service.clone and service.clone.replication
+        }
         for service in step.services:
+            rules = (
+                rule for rule in service.rules if isinstance(rule, Constraint) and rule.role is Role.PRIMARY
+            )
+            if any(rule.service in replicated for rule in rules):
+                self.primary_followers.add(service.name)
             update = self._known.discard if service.requires_fencing else self._known.add
             update((step.nodeid, service.name))
             if service.clone and service.clone.replication:
@@ -44,6 +54,7 @@ def check_overlaps_end(history: Sequence[Step]) -> Verdict:
     """V1: a resource is on two machines only while one of them is lost, and until its stop after the merge.
 
     That stop may take as long as any other. If it fails, the resource stays until an operator removes it.
+    The follower of a replicated primary may also start beside an instance whose stop hangs or has failed.
     """
     holders: defaultdict[str, dict[NodeId, ServiceName]] = defaultdict(dict)
     overlapping: set[str] = set()
@@ -72,7 +83,9 @@ def check_overlaps_end(history: Sequence[Step]) -> Verdict:
             for pair in combinations(holders[resource].items(), 2):
                 (first, _), (second, _) = pair
                 text = f"{resource} is on nodes {first} and {second}"
-                if resource != added and any(stops.is_pending(*holder, step.at_ms) for holder in pair):
+                is_follower = all(service in waived.primary_followers for _, service in pair)
+                may_begin = resource != added or (is_follower and waived.may_overlap(*pair))
+                if may_begin and any(stops.is_pending(*holder, step.at_ms) for holder in pair):
                     continue
                 if not waived.may_overlap(*pair):
                     return make_broken_verdict("V1", step.at_ms, f"{text}, and now requires fencing")

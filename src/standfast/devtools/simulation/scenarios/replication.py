@@ -12,6 +12,7 @@ from standfast.wire.operations import Operation
 
 ROUNDS = 30
 DETACH_ROUNDS = 8
+HUNG_DISK_SHARE = 0.25  # of the rounds, in which the primary cannot be stopped instead of being lost
 _WEIGHTS: dict[type[Fault], int] = {
     faults.PowerCut: 6,
     faults.EraseDisk: 6,
@@ -63,8 +64,8 @@ def draw_replication_scenario(seed: int) -> Scenario:
 
 
 def draw_detach_scenario(seed: int) -> Scenario:
-    """Generate a scenario with requires="quorum", in which other faults strike while the primary is lost."""
-    rng = Random(f"{seed} detach")
+    """Generate a scenario with requires="quorum", in which other faults strike while the primary is lost or hangs."""
+    rng, disks = Random(f"{seed} detach"), Random(f"{seed} hung disks")
     ids = [NodeId(n) for n in range(1, rng.choice((3, 3, 3, 3, 4, 5)) + 1)]
     kinds = _WEIGHTS | {faults.CutLink: 3, faults.KillAllDaemons: 5, faults.EraseDisk: 3}
     weights = [weight * rng.choice((0.1, 1, 3)) for weight in kinds.values()]
@@ -73,7 +74,14 @@ def draw_detach_scenario(seed: int) -> Scenario:
         at_ms += rng.randint(8_000, 25_000)
         blow = rng.choice((faults.Blow.KILL, faults.Blow.FREEZE, faults.Blow.CUT_OFF, faults.Blow.CRASH))
         delay_ms = GRACE_MS if blow is faults.Blow.KILL else 0  # until the node counts as lost
-        schedule.append(Scheduled(at_ms, faults.LosePrimary(blow, delay_ms + rng.randint(500, 10_000))))
+        loss: Fault = faults.LosePrimary(blow, delay_ms + rng.randint(500, 10_000))
+        if disks.random() < HUNG_DISK_SHARE:
+            loss = faults.HangPrimaryDisk(
+                disks.randint(500, 2 * GRACE_MS),
+                stop_hangs=disks.random() < 0.5,
+                affects_followers=disks.random() < 0.3,
+            )
+        schedule.append(Scheduled(at_ms, loss))
         if rng.random() < 0.6:
             other_ms = at_ms + rng.choice((0, delay_ms)) + rng.randint(-2_000, 6_000)
             schedule.append(Scheduled(other_ms, _draw_fault(rng, kind, ids)))
