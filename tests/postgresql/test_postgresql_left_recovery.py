@@ -68,9 +68,21 @@ def run_and_return_after_chown(copy: Copy) -> None:
     control_server(copy, "stop")
 
 
+def move_to_another_disk(copy: Copy) -> None:
+    run_as_postgres("cp", "-a", copy.data, copy.folder / "moved")
+    shutil.rmtree(copy.data)
+    (copy.folder / "moved").rename(copy.data)
+
+
+def run_and_return_on_another_disk(copy: Copy) -> None:
+    run_and_return_to_standby(copy)
+    move_to_another_disk(copy)
+
+
 @pytest.mark.parametrize(
     "use_by_hand",
     [
+        run_and_return_on_another_disk,
         run_and_return_after_chown,
         pytest.param(run_and_return_to_standby, marks=pytest.mark.long),
         pytest.param(run_and_stop, marks=pytest.mark.long),
@@ -160,9 +172,7 @@ def test_secondary_that_has_stayed_in_recovery_is_accepted(pair: list[Copy]) -> 
     b.follow(a)
 
     b.call("stop")
-    run_as_postgres("cp", "-a", b.data, b.folder / "moved")
-    shutil.rmtree(b.data)
-    (b.folder / "moved").rename(b.data)
+    move_to_another_disk(b)
     control_server(b, "start")
     b.call("start")
     b.follow(a)

@@ -75,7 +75,6 @@ class Following(Struct, frozen=True):
 
     identity: str
     timeline: int
-    fingerprint: str = ""
     times: FileTimes = FileTimes()
     checkpoint: int = 0
 

@@ -94,7 +94,7 @@ def record_following(instance: Instance) -> None:
         identity, timeline = state.following.identity, state.following.timeline
     else:
         return
-    state.following = Following(identity, timeline, state.fingerprint, times, control.checkpoint)
+    state.following = Following(identity, timeline, times, control.checkpoint)
 
 
 def _has_begun_timeline(instance: Instance) -> bool:
@@ -108,14 +108,13 @@ def _has_begun_timeline(instance: Instance) -> bool:
 def _is_suspect(instance: Instance, following: Following, control: ControlFile) -> bool:
     """Return whether a standby has all the traces of a run without standby.signal.
 
-    Files that were copied or restored have them too, but get a new `data_id`, so the cluster does not rely on them.
+    Copied or restored files are no exception: the cluster relies on them as soon as they seem to have caught up.
     """
     before, now = following.times, _read_file_times(instance)
     return (
         before.signal_changed not in {0, now.signal_changed}
         and before.started != now.started
         and following.checkpoint != control.checkpoint
-        and following.fingerprint == instance.read_fingerprint()
     )
 
 
