@@ -3,6 +3,8 @@
 Pure.
 """
 
+from collections.abc import Collection
+
 from msgspec import Struct
 
 from standfast.conf.model import Cluster
@@ -50,3 +52,19 @@ def allows_minority_quorum(cluster: Cluster) -> bool:
         or messaging.auto_tie_breaker
         or messaging.last_man_standing
     )
+
+
+def can_start_without(cluster: Cluster, nodes: Collection[NodeId]) -> bool:
+    """Whether the other nodes can gain quorum through a tiebreaker, although `nodes` had it.
+
+    For example, two of four nodes can with a quorum server, but one of four cannot unless the device has three votes.
+    """
+    others = [node.votes for node in cluster.nodes if node.nodeid not in nodes]
+    if not others or not allows_minority_quorum(cluster):
+        return False
+    total, device = sum(node.votes for node in cluster.nodes), cluster.messaging.voting_device
+    device_votes = 0 if device is None else device.votes
+    if device_votes is None:
+        device_votes = total - 1
+    own = total - sum(others)
+    return len(nodes) == 1 or sum(others) >= own or sum(others) + device_votes > own

@@ -11,8 +11,8 @@ from standfast.cluster.fencing.service_release import index_stranded_services
 from standfast.cluster.participant import Participant
 from standfast.cluster.state import ClusterState, Member, MemberStatus
 from standfast.cluster.store.lone_updates import (
+    can_absent_nodes_start,
     get_lone_decision_record,
-    is_lone_node,
     is_lone_update,
     list_inactive_updates,
 )
@@ -22,12 +22,15 @@ from standfast.wire.remedy_names import rename_commands
 
 
 def describe_lone_change(state: ClusterState, what: str = "this change") -> WarningFields:
-    """Return the warning for something that only the single member has stored."""
-    node = state.name_of(state.members[0].nodeid)
-    absent = " or ".join(other.name for other in state.config.nodes if other.name != node)
+    """Return the warning for something that only the members have stored, while the absent nodes can start alone."""
+    present = [state.name_of(member.nodeid) for member in state.members]
+    absent = [node.name for node in state.config.nodes if node.name not in present]
+    if len(present) == 1:
+        problem = f"only {present[0]} has stored {what}, which {' or '.join(absent)} would ignore if it started alone"
+    else:
+        problem = f"only {' and '.join(present)} have stored {what}, which the others would ignore if they started alone"
     return WarningFields(
-        f"only {node} has stored {what}, which {absent} would ignore if it started alone",
-        f"while {node} is running, run on {absent}: standfast node start",
+        problem, f"while {present[0]} is running, run on {' or '.join(absent)}: standfast node start"
     )
 
 
@@ -46,7 +49,7 @@ def describe_pending_offer(node: Participant) -> WarningFields | None:
 
 def list_lone_node_problems(state: ClusterState) -> Iterator[Problem]:
     """Yield what only one disk has, each configuration that a merge has not kept, and the affected services."""
-    if is_lone_node(state) and (changes := _list_unshared_changes(state, state.members[0])):
+    if can_absent_nodes_start(state) and (changes := _list_unshared_changes(state)):
         warning = describe_lone_change(state, " and ".join(changes))
         yield build_warning("", warning, topic="one-disk", severity=Severity.HINT)
     offering = {state.name_of(member.nodeid) for member in state.members if _is_offering(state, member)}
@@ -66,10 +69,12 @@ def list_lone_node_problems(state: ClusterState) -> Iterator[Problem]:
     yield from _list_stranded_services(state) if state.maintenance is None else _list_second_instances(state)
 
 
-def _list_unshared_changes(state: ClusterState, member: Member) -> list[str]:
+def _list_unshared_changes(state: ClusterState) -> list[str]:
     version, document = get_target_config(state)
-    changes = [f"configuration version {version}"] if is_lone_update(state, member.nodeid, document) else []
-    if get_lone_decision_record(state, member.nodeid).value:
+    changes = []
+    if any(is_lone_update(state, member.nodeid, document) for member in state.members):
+        changes.append(f"configuration version {version}")
+    if any(get_lone_decision_record(state, member.nodeid).value for member in state.members):
         changes.append("the latest operator decisions")
     return changes
 

@@ -6,6 +6,9 @@ Configurations cannot, so no merge may drop one silently. Its record ends in onl
 the configuration is now its own cluster.conf, or an operator makes a further update. Being active in a cluster of both
 nodes is not enough, because the peer may still replace it with a file that it has changed separately.
 
+The same holds for any group that the absent nodes can start without, such as two of four with a quorum server. Each node
+of the group then has a record, and the records end once so many nodes have the change that every quorum includes one.
+
 Part of `apply`. Source: docs/dev/decisions/requires-quorum.md.
 """
 
@@ -27,6 +30,7 @@ from standfast.cluster.store.durable_store import (
 )
 from standfast.cluster.store.store_replication import is_store_durable, write_record, write_record_if_changed
 from standfast.ids import NodeId
+from standfast.membership.votes import can_start_without
 from standfast.wire.protocol_versions import LONE_NODE_SINCE, REQUIRES_QUORUM_SINCE
 
 
@@ -38,9 +42,11 @@ class LoneUpdate(Struct, frozen=True):
     version: int
 
 
-def is_lone_node(state: ClusterState) -> bool:
-    """Return True if the cluster has one member, and an absent node could start without it."""
-    return state.ballot.table.arbiter and len(state.members) == 1 and len(state.config.nodes) > 1
+def can_absent_nodes_start(state: ClusterState) -> bool:
+    """Return True if the absent nodes could gain quorum without any member, and so without what only these have stored."""
+    return bool(state.members) and can_start_without(
+        state.config, [member.nodeid for member in state.members]
+    )
 
 
 def record_lone_decision(state: ClusterState) -> ClusterState:
@@ -65,9 +71,10 @@ def record_lone_updates(before: ClusterState, state: ClusterState) -> ClusterSta
         is_new = document != get_target_config(before)[1]
         if is_new:
             state = _clear_superseded_updates(before, state)
-        is_unshared = is_lone_node(before) if is_new else _has_lost_writer(before, state)
-        if is_unshared and is_lone_node(state):
-            state = _write_update(state, state.members[0].nodeid, document, version)
+        is_unshared = can_absent_nodes_start(before) if is_new else _has_lost_writer(before, state)
+        if is_unshared and can_absent_nodes_start(state):
+            for member in state.members:
+                state = _write_update(state, member.nodeid, document, version)
     if not before.members:
         state = _clear_update_edited_offline(state)
     if has_lone_updates(
@@ -96,15 +103,26 @@ def list_updates_of_peers(state: ClusterState, nodeid: NodeId) -> list[LoneUpdat
 
 
 def list_updates_to_confirm(state: ClusterState, nodeid: NodeId) -> list[LoneUpdate]:
-    """Return the records that end once this node has written the active configuration: none while it may offer another."""
-    return [] if nodeid in (state.awaited_configs or ()) else list_updates_of_peers(state, nodeid)
+    """Return the records that await this node's copy of the active configuration: none while it may offer another."""
+    updates = [] if nodeid in (state.awaited_configs or ()) else list_updates_of_peers(state, nodeid)
+    if (
+        updates
+        and is_lone_update(state, nodeid, state.document)
+        and _needs_more_nodes(state, updates, nodeid)
+    ):
+        return []
+    return updates
 
 
 def clear_written_updates(state: ClusterState, writer: NodeId, version: int) -> ClusterState:
-    """Clear the records of the active configuration, if it is the version that a second node has written."""
-    for update in list_updates_to_confirm(state, writer):
-        if update.version == version:
-            state = _clear_update(state, update)
+    """Count a node that has written the active configuration, and clear its records if enough nodes have it now."""
+    updates = list_updates_to_confirm(state, writer)
+    if not updates or version != state.config.config_version:
+        return state
+    if _needs_more_nodes(state, updates, writer):
+        return _write_update(state, writer, state.document, version)
+    for update in (*updates, replace(updates[0], node=state.name_of(writer))):
+        state = _clear_update(state, update)
     return state
 
 
@@ -129,6 +147,12 @@ def list_inactive_updates(state: ClusterState) -> list[LoneUpdate]:
     if state.protocol < LONE_NODE_SINCE and len(updates) < 2:  # protocol 6 does not clear obsolete records
         return []
     return [update for update in updates if update.digest != digest_document(get_target_config(state)[1])]
+
+
+def _needs_more_nodes(state: ClusterState, updates: list[LoneUpdate], writer: NodeId) -> bool:
+    """Return True if the other nodes could start without `writer` and the nodes of these records."""
+    names = {update.node for update in updates} | {state.name_of(writer)}
+    return can_start_without(state.config, [node.nodeid for node in state.config.nodes if node.name in names])
 
 
 def _has_lost_writer(before: ClusterState, state: ClusterState) -> bool:
@@ -168,11 +192,11 @@ def _clear_update_edited_offline(state: ClusterState) -> ClusterState:
 
 
 def _clear_shared_decisions(before: ClusterState, state: ClusterState) -> ClusterState:
-    """Clear the records of the decisions once a second member has stored them."""
+    """Clear the records of the decisions once enough members have stored them."""
     if len(state.members) < 2:
         return state
     decisions = [record for record in select_kind(state.store, LONE_DECISION) if record.value]
-    if not decisions:
+    if not decisions or can_absent_nodes_start(state):
         return state
     if len(state.members) > len(before.members):
         return replace(state, store_index=state.index)  # the merged store must be confirmed

@@ -28,6 +28,14 @@ class FailbackCluster(UnfencedCluster):
         return replace(config, rm=replace(config.rm, domains=domains))
 
 
+class TiedCluster(UnfencedCluster):
+    """A cluster of which a half can have quorum. Its simulated votes stand in for the tiebreaker's choice."""
+
+    def build_config(self, services, version):
+        config = super().build_config(services, version)
+        return replace(config, expected_votes=3, messaging=replace(config.messaging, auto_tie_breaker=True))
+
+
 def index_warnings(cluster, node=1):
     warnings = list_status_warnings(cluster.world.machines[node].daemon.session, 0)
     return {warning.problem.key: warning.problem.text for warning in warnings}
@@ -77,6 +85,16 @@ def test_configuration_is_shown_until_both_nodes_have_it(absence, requires):
     assert "only node1 has stored configuration version 2" in index_warnings(cluster)["one-disk"]
     cluster.tell("boots 2", "dies 2")
     assert index_warnings(cluster) == {}
+
+
+def test_changes_of_two_of_four_nodes_are_shown_until_a_third_has_them():
+    cluster = TiedCluster(VIP, size=4, begin="boots 1")
+    cluster.tell("boots 2", "time 60000", "drain 1 by=1")
+    cluster.update(NEW_VIP)
+    expected = "only node1 and node2 have stored configuration version 2 and the latest operator decisions"
+    assert expected in index_warnings(cluster)["one-disk"]
+    cluster.tell("boots 3", "dies 3")
+    assert "one-disk" not in index_warnings(cluster)
 
 
 def test_node_that_rejoins_with_a_failed_disk_does_not_have_the_decision():

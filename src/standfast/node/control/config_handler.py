@@ -14,7 +14,7 @@ from standfast.cluster.replication.feature_level import describe_unsupported_con
 from standfast.cluster.replication.packed_entries import get_message_size_limit, pack_entry
 from standfast.cluster.replication.replica import find_common_protocol
 from standfast.cluster.state import ConfigRequest, HaltRequest, Outcome
-from standfast.cluster.store.lone_updates import is_lone_node, is_lone_update
+from standfast.cluster.store.lone_updates import can_absent_nodes_start, is_lone_update
 from standfast.cluster.store.outdated_leases import list_nodes_with_outdated_leases
 from standfast.conf.checks.nfs_servers import list_added_nfs_conflicts
 from standfast.conf.checks.resource_conflicts import list_added_conflicts
@@ -227,9 +227,13 @@ class ConfigHandler:
         return describe_outdated_leases(absent).text if absent else ""
 
     def _describe_lone_update(self, document: str) -> str:
-        """Return a warning if only this node of two has stored a configuration, or else ""."""
+        """Return a warning if the absent nodes can start without a configuration that is stored here, or else ""."""
         state = self._get_participant().session.state
-        if state is None or not is_lone_node(state) or not is_lone_update(state, self._me, document):
+        if (
+            state is None
+            or not can_absent_nodes_start(state)
+            or not is_lone_update(state, self._me, document)
+        ):
             return ""
         return describe_lone_change(state).text
 

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from standfast.cluster.explanation.lone_node_status import describe_lone_change
 from standfast.cluster.store.durable_store import RecordVersion
-from standfast.cluster.store.lone_updates import get_lone_decision_record, is_lone_node
+from standfast.cluster.store.lone_updates import can_absent_nodes_start, get_lone_decision_record
 from standfast.node.daemon.health.drift_watch import ConfigDriftMonitor
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.subsystem import Subsystem
@@ -85,7 +85,7 @@ class ConfigSubsystem(Subsystem):
     def _find_last_lone_decision(self) -> RecordVersion | None:
         """Return the version of the last decision that only this node has stored, or None if there is none."""
         session = self._runtime.get_participant().session
-        if session.state is None or not is_lone_node(session.state):
+        if session.state is None or not can_absent_nodes_start(session.state):
             return None
         record = get_lone_decision_record(session.state, session.me.nodeid)
         return record.version if record.value else None

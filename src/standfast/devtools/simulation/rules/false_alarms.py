@@ -20,7 +20,7 @@ from standfast.devtools.simulation.rules.instances import HANGING_STOP_MS, Insta
 from standfast.devtools.simulation.rules.interruptions import find_failure
 from standfast.devtools.simulation.rules.node_faults import RECOVERY_MS
 from standfast.ids import NodeId, ServiceName
-from standfast.membership.votes import allows_minority_quorum
+from standfast.membership.votes import allows_minority_quorum, can_start_without
 from standfast.services.state.probation import PROBATION_MS_MAX
 from standfast.wire.health import Problem, ProblemKind
 from standfast.wire.protocol_versions import DISABLE_REASON_SINCE
@@ -153,7 +153,9 @@ class FalseAlarm(InstanceRule):
         """Return True if a warning, or a mode that an operator chooses, has its cause. `events` are its subject's."""
         match topic:
             case "one-disk":
-                return self._count_healthy_nodes(config) == 1 and "change" in self._events[""]
+                healthy = [node.nodeid for node in config.nodes if not self._is_faulty(node.nodeid)]
+                is_bypassed = len(healthy) == 1 or can_start_without(config, healthy)
+                return is_bypassed and "change" in self._events[""]
             case "dropped-update":
                 return allows_minority_quorum(config) and "update" in self._events[""]
             case "stranded":
