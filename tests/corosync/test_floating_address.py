@@ -126,6 +126,15 @@ class Edge(Rig):
                 self.run(name, f"service move {service} {name} --yes --wait")
         self.await_responses(name)
 
+    def misdirect_clients(self) -> None:
+        """Give the clients wrong neighbour entries, which only a later announcement corrects."""
+        for address, family in zip(ADDRESSES, ("ipv4", "ipv6"), strict=True):
+            self.shell(
+                "core",
+                f"echo 3600 >/proc/sys/net/{family}/neigh/eth0/delay_first_probe_time",
+                f"ip neighbour replace {address} dev eth0 lladdr 02:00:00:00:00:99 nud stale",
+            )
+
     def await_last_announcement(self, *names: str) -> None:
         for name in names or NAMES:
             eventually(
@@ -237,7 +246,12 @@ def test_loss_of_cluster_traffic_moves_no_address(edge: Edge, holder: str, deaf:
     before = [edge.list_periods(address) for address in (*ADDRESSES, PROTECTED)]
     for name in deaf:
         edge.drop_input(name, COROSYNC)
-    edge.await_conflict(*edge.others(holder))
+    (waiting,) = edge.others(holder)
+    edge.await_conflict(waiting)
+    status = " ".join(edge.node(waiting).run(["standfast", "status"]).stdout.split())
+    assert f"which is {holder}" in status
+    assert "open port 5405/udp" in status
+    assert "arp_probe" not in status
     edge.await_responses(holder)
     for name in deaf:
         edge.drop_nothing(name)
@@ -288,13 +302,7 @@ def test_winner_of_a_merge_announces_after_a_slow_stop_of_the_loser(edge: Edge) 
     )
     edge.passes(1000)
     edge.await_last_announcement()
-    # Only an announcement after the loser's stop corrects these entries.
-    for address, family in zip(ADDRESSES, ("ipv4", "ipv6"), strict=True):
-        edge.shell(
-            "core",
-            f"echo 3600 >/proc/sys/net/{family}/neigh/eth0/delay_first_probe_time",
-            f"ip neighbour replace {address} dev eth0 lladdr 02:00:00:00:00:99 nud stale",
-        )
+    edge.misdirect_clients()
     edge.shell(loser, "rm /run/held")
     holder = edge.await_merge()
     removed_ms = max(period.until_ms or 0 for address in ADDRESSES for period in edge.list_periods(address))
@@ -389,7 +397,8 @@ def test_node_behind_a_slow_switch_port_does_not_displace_the_holder(
         edge.lab.cut(booting, other)
     edge.boot(booting)
     eventually(lambda: all(booting in edge.list_holders(address) for address in ADDRESSES))
-    edge.await_last_announcement(booting)
+    edge.await_last_announcement()
+    edge.misdirect_clients()
     edge.lab.heal()
     edge.assert_prompt_merge(holder)
     assert list_own_periods() == before

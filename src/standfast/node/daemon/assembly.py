@@ -86,6 +86,7 @@ from standfast.node.files.event_history import NodeHistory
 from standfast.node.files.incidents import IncidentWarnings
 from standfast.node.files.log import set_debug_logging
 from standfast.node.files.recorder import Record
+from standfast.node.services.address_conflicts import explain_address_conflict
 from standfast.node.services.gate import AgentCallGate
 from standfast.node.services.objections import collect_shutdown_blockers
 from standfast.node.services.reload import reload_servers
@@ -301,6 +302,9 @@ class Daemon:
         self._reserve.start()
         await self._control.start()
         warnings = self._service_manager.walker.resource_warnings
+        warnings.explain_conflict = lambda problem: explain_address_conflict(
+            problem, self._runtime.get_participant().session.state, self._addresses.known
+        )
         health = HealthSubsystem(
             setup,
             self._dispatcher,

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection
 from msgspec.structs import replace
 
 from standfast.ids import ServiceName
+from standfast.node.services.address_conflicts import explain_address_conflict
 from standfast.node.services.agent_delays import AgentDelays
 from standfast.resources.agent_call import DEGRADED, RUNNING_PROMOTED, AgentOperation
 from standfast.resources.ocf_agents import PREFIX
@@ -19,10 +20,6 @@ from standfast.wire.resource_state import ResourceState, find_resource_state
 
 TEXT = "is running but degraded"
 START_WARNING = "start.warning"
-_CONFLICT_REMEDY = (
-    "reconnect that machine, or reset it if it hangs "
-    "(for proxy ARP, set arp_probe=0 with: standfast resource set)"
-)
 
 Note = Callable[[str, str, str], None]
 
@@ -38,6 +35,7 @@ class ResourceWarnings:
         self._full: dict[tuple[ServiceName, ResourceKey], str] = {}
         self.states: dict[tuple[ServiceName, str], ResourceState] = {}
         self.on_state_change: Callable[[], None] = lambda: None
+        self.explain_conflict: Callable[[str], WarningFields] = explain_address_conflict
 
     def record_outcome(
         self,
@@ -125,7 +123,7 @@ class ResourceWarnings:
 
     def record_address_conflict(self, service: ServiceName, message: str, note: Note | None) -> None:
         """Show that a start waits for an address. `message` is the agent's, and `note` adds it to the history."""
-        conflict = WarningFields(decode_agent_message(message).problem, _CONFLICT_REMEDY)
+        conflict = self.explain_conflict(decode_agent_message(message).problem)
         earlier = self.delays.address_conflicts.get(service)
         self.delays.address_conflicts[service] = conflict
         if conflict != earlier:
