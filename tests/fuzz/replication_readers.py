@@ -2,6 +2,7 @@
 
 import os
 import pwd
+import struct
 from contextlib import suppress
 from pathlib import Path
 
@@ -24,6 +25,7 @@ from standfast.agents.postgresql import (
     staging,
     standby,
     timelines,
+    wal_records,
 )
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, TAKEOVER_FILE, Instance, LocalState
 from standfast.agents.postgresql.observer_socket import MESSAGE_BYTES_MAX, QueryResult
@@ -116,6 +118,43 @@ def read_copy_files(data: bytes, directory: Path) -> object:
         config_includes.ConfigReader(instance.data).expand_rules(instance.config.name)
     file_settings.describe_settings_error(os.fsdecode(data), [])
     return instance.state
+
+
+def read_wal(data: bytes) -> list[wal_records.Chain]:
+    """Read the bytes as WAL with tiny pages, from address 0 on."""
+    layout = wal_records.WalLayout(segment_bytes=512, page_bytes=128)
+    reader = wal_records.WalReader(lambda address: data[address : address + layout.page_bytes], layout)
+    start = reader.find_record_before(len(data) // 512 * 512, 0)
+    chains = [
+        *reader.extend_chain(wal_records.Chain(0, 0)),
+        *reader.extend_chain(wal_records.Chain(start, start)),
+    ]
+    assert all(chain.last < min(chain.end, len(data)) for chain in chains)
+    assert reader.find_page_after(start) <= len(data)
+    return chains
+
+
+def build_wal(lengths: list[int]) -> bytes:
+    """Return WAL for `read_wal`, with records of these lengths."""
+    content, previous = bytearray(), 0
+
+    def begin_page(remaining: int) -> None:
+        if len(content) % 128 == 0:
+            is_long = len(content) % 512 == 0
+            header = struct.pack("=HHIQI", 0xD110, bool(remaining) + 2 * is_long, 1, len(content), remaining)
+            content.extend(header.ljust(40 if is_long else 24, b"\0"))
+
+    for length in lengths:
+        begin_page(0)
+        header, data = struct.pack("=I4xQBB2x", length, previous, 0, 10), bytes(length - 24)
+        previous = len(content)
+        for index, byte in enumerate(
+            header + struct.pack("=I", wal_records.compute_crc32c(data + header)) + data
+        ):
+            begin_page(length - index)
+            content.append(byte)
+        content.extend(bytes(-len(content) % 8))
+    return bytes(content + bytes(-len(content) % 128))
 
 
 def read_slots(data: bytes) -> slots.SlotChanges:
@@ -215,6 +254,15 @@ REPLICATION_READERS = (
         depth="–",
         sound=st.just(b"1\t0/100\tno recovery target specified\n\n2\t1/A0\tbefore 2000-01-01\n"),
         read=plain(lambda data: timelines.parse_history(3, os.fsdecode(data))),
+        is_cut_before=True,
+    ),
+    Reader(
+        name="a WAL record",
+        writer="PostgreSQL",
+        bytes_max=wal_records.RECORD_BYTES_MAX,
+        depth="–",
+        sound=st.lists(st.integers(24, 700), max_size=6).map(build_wal),
+        read=plain(read_wal),
         is_cut_before=True,
     ),
     Reader(

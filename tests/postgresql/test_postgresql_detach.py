@@ -88,7 +88,9 @@ def test_setting_of_the_agents_database_does_not_hide_that_of_the_server(templat
 
 
 @pytest.mark.parametrize("is_switched", [False, True], ids=["within a page", "at a page boundary"])
-def test_copy_with_damaged_wal_has_no_final_position(template: Path, is_switched: bool) -> None:
+def test_copy_with_damaged_wal_has_no_final_position_until_it_is_forced(
+    template: Path, is_switched: bool
+) -> None:
     with open_copies(template) as (a, b):
         b.follow(a)
         a.synchronize(b)
@@ -110,6 +112,12 @@ def test_copy_with_damaged_wal_has_no_final_position(template: Path, is_switched
         b.give_order(requires_quorum=True, must_detach=True)
         report = b.wait_for(lambda report: "cannot replay all WAL" in report.problem)
         assert (report.state, report.is_detached) == (ReplicaState.RECOVERING, False)
+        assert not b.reach(ReplicaState.UNCONFIRMED).is_detached
+        assert ReplicaState.STANDBY not in b.states
+        b.give_order(requires_quorum=True, must_detach=True, force=report.data_id)
+        b.wait_for(lambda report: report.is_detached)
+        b.promote()
+        assert b.query("select count(*) from t") == "2000"
 
 
 def test_copy_whose_wal_ends_in_an_incomplete_record_is_promoted(template: Path) -> None:

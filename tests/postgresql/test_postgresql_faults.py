@@ -278,7 +278,7 @@ def test_interrupted_seed_never_counts_and_leaves_the_old_data_in_place(pair: li
     assert (after.data_id, after.history) == (before.data_id, before.history)
 
 
-def test_diverged_copy_that_cannot_accept_connections_is_seeded(pair: list[Copy]) -> None:
+def test_diverged_copy_that_cannot_accept_connections_is_rewound(pair: list[Copy]) -> None:
     a, b = pair
     b.promote()
     b.query("insert into t values (1)")
@@ -294,7 +294,7 @@ def test_diverged_copy_that_cannot_accept_connections_is_seeded(pair: list[Copy]
         a.crash()
     a.call("start")
     a.follow(b)
-    assert a.states & REBUILDS == {ReplicaState.SEEDING}
+    assert a.states & REBUILDS == {ReplicaState.REWINDING}
     a.await_rows("1")
 
 

@@ -27,6 +27,7 @@ _STATES: dict[str, str] = {
     ConditionKind.SLOTS_NEAR_LIMIT: "replication slots on {} are about to be lost",
     ConditionKind.SLOTS_ORPHANED: "unused replication slots retain WAL on {}",
     ConditionKind.UNRESPONSIVE: "the copy on {} cannot be managed",
+    ConditionKind.NO_QUERIES: "the copy on {} cannot be read",
     ConditionKind.REPLAY_PAUSED: "replay is paused on {}",
     ConditionKind.REPLAY_BLOCKED: "replay is blocked on {}",
     ConditionKind.REPLAY_STALLED: "replay has stalled on {}",

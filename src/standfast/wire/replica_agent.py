@@ -102,6 +102,7 @@ class ConditionKind(StrEnum):
     SLOTS_NEAR_LIMIT = "slots-near-limit"
     SLOTS_ORPHANED = "slots-orphaned"
     UNRESPONSIVE = "unresponsive"  # added by the daemon to a report of the state `unknown`
+    NO_QUERIES = "no-queries"  # a standby has a position, but its server is starting or locked
     REPLAY_PAUSED = "replay-paused"
     REPLAY_BLOCKED = "replay-blocked"
     REPLAY_STALLED = "replay-stalled"

@@ -91,7 +91,7 @@ def prepare_promotion(instance: Instance, timeline: int, position: int, out: Tex
             progress = earlier.progress if earlier else instance.state.archive_progress
             takeover = Takeover(instance.state.data_id, timeline, progress)
             update_file(instance.work / TAKEOVER_FILE, json.encode(takeover).decode())
-        restore_filter.prepare_promotion(instance, settings.restore_command, timeline)
+        restore_filter.prepare_promotion(instance, settings.restore_command, timeline, position)
     except (OperationError, OSError) as error:
         warn(out, f"the promotion continues without the WAL archive: {error}")
 

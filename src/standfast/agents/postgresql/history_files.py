@@ -3,22 +3,17 @@
 The server looks for consecutive numbers, and a standby asks its source for each of them. A number that another
 branch of the database has used therefore needs a file too.
 
-Source: the PostgreSQL documentation, "Timelines"; pg_controldata(1).
+Source: the PostgreSQL documentation, "Timelines".
 """
 
 import re
 
 from standfast.agents.postgresql import wal_spool
-from standfast.agents.postgresql.instance import Instance, read_text, update_file
+from standfast.agents.postgresql.instance import ControlFile, Instance, read_text, update_file
 from standfast.agents.postgresql.observation import locate_history_file, read_history, read_newest_history
-from standfast.agents.postgresql.timelines import cut_history_file, is_on_timeline, parse_history, parse_lsn
+from standfast.agents.postgresql.timelines import History, cut_history_file, is_on_timeline, parse_history
 
 PLACEHOLDER = "# Standfast: this timeline belongs to another branch of the database\n"
-
-_RECOVERY_POINTS = (
-    ("Latest checkpoint's TimeLineID", "Latest checkpoint location"),
-    ("Min recovery ending loc's timeline", "Minimum recovery ending location"),
-)
 
 
 def write_history_file(instance: Instance, timeline: int, text: str) -> None:
@@ -69,19 +64,22 @@ def replace_history(instance: Instance, timeline: int, text: str) -> None:
 
 def remove_unreachable(instance: Instance) -> None:
     """Remove the newest history files while they branch off before the stopped copy's position, which prevents a start."""
-    newest = int(read_newest_history(instance)[-1].name)
-    if newest <= instance.read_control_file().timeline or (instance.data / "backup_label").exists():
+    newest, control = int(read_newest_history(instance)[-1].name), instance.read_control_file()
+    if (instance.data / "backup_label").exists():
         return
-    control = instance.read_control_data()
-    points = [(int(control[timeline]), parse_lsn(control[lsn])) for timeline, lsn in _RECOVERY_POINTS]
-    for timeline in range(newest, max(points)[0], -1):
-        history = read_history(instance, timeline)
-        # A checkpoint's location is where its record begins, whereas a recovery point is where one ends.
-        if is_on_timeline(history, *points[0]) and (
-            not points[1][1] or is_on_timeline(history, points[1][0], points[1][1] - 1)
-        ):
+    for timeline in range(newest, max(control.timeline, control.recovery_timeline), -1):
+        if is_reachable(read_history(instance, timeline), control):
             return
         locate_history_file(instance, timeline).unlink(missing_ok=True)
+
+
+def is_reachable(history: History, control: ControlFile) -> bool:
+    """Return whether a history contains the checkpoint and the minimum recovery point of a copy."""
+    # A checkpoint's location is where its record begins, whereas a recovery point is where one ends.
+    return is_on_timeline(history, control.timeline, control.checkpoint) and (
+        control.recovery_point <= control.checkpoint
+        or is_on_timeline(history, control.recovery_timeline, control.recovery_point - 1)
+    )
 
 
 def is_history_file(name: str) -> bool:

@@ -22,6 +22,7 @@ from msgspec import Struct, json
 from standfast.agents.contract import PROGRAM_PATH, Exit, OperationError, parameter, read_integer_parameter
 from standfast.agents.postgresql.observer_socket import ObserverClient, Query, QueryResult
 from standfast.agents.postgresql.timelines import parse_lsn
+from standfast.agents.postgresql.wal_records import Chain
 from standfast.agents.programs import RUN_S_MAX, summarize_failure
 from standfast.agents.servers.server_process import require_user
 from standfast.decoding import UnreadableError, from_json
@@ -29,7 +30,7 @@ from standfast.linux.file_replacement import replace_file_durably
 from standfast.linux.mount_table import list_mounts
 from standfast.wire.control.replicas import get_base_identity, make_declared_identity
 from standfast.wire.paths import PREFIX_VARIABLE
-from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
+from standfast.wire.replica_agent import ORDER_VARIABLE, Branch, ReplicaOrder
 
 VERSION_MIN = 15
 JSON_BYTES_MAX = 4 * 2**20
@@ -41,7 +42,8 @@ TAKEOVER_FILE = "archive-takeover.json"  # in the agent's directory; it applies 
 _DEBIAN_DATA = re.compile(r"/var/lib/postgresql/([0-9]+/[^/]+)")
 _BINDIRS = ("/usr/lib/postgresql/{}/bin", "/usr/pgsql-{}/bin")
 _LABEL_CHECKPOINT = re.compile(r"^CHECKPOINT LOCATION: ([0-9A-F]{1,8}/[0-9A-F]{1,8})$", re.MULTILINE)
-_CONTROL = struct.Struct("=Q8xi12xQ8xI")  # system_identifier, state, checkPoint and its timeline
+# system_identifier, state, checkPoint, its redo and timeline, minRecoveryPoint and its timeline, backupStartPoint
+_CONTROL = struct.Struct("=Q8xi12xQQI84xQI4xQ")
 _CHECKPOINT_COPY = slice(40, 128)  # checkPointCopy in the control file
 _SEGMENT_HEADER = struct.Struct("=32xII")  # xlp_seg_size and xlp_xlog_blcksz
 _DB_SHUTDOWNED, _DB_SHUTDOWNED_IN_RECOVERY, _DB_IN_ARCHIVE_RECOVERY, _DB_IN_PRODUCTION = 1, 2, 5, 6
@@ -79,6 +81,14 @@ class Following(Struct, frozen=True):
     checkpoint: int = 0
 
 
+class CheckedWal(Struct, frozen=True):
+    """WAL records that standby_files.py has found valid."""
+
+    server: str  # the startup process that was running, and its start time
+    branch: Branch
+    chain: Chain
+
+
 class LocalState(Struct, kw_only=True):
     """What the agent remembers between calls. It is outside the data directory, and its loss must be harmless."""
 
@@ -95,6 +105,7 @@ class LocalState(Struct, kw_only=True):
     settings_digest: str = ""  # of these files
     source: str = ""
     following: Following | None = None  # see left_recovery.py
+    checked_wal: tuple[CheckedWal, ...] = ()
     promotion_origin: str = ""  # of the last timeline that the agent has begun on this copy
     standby_names: str = ""  # synchronous_standby_names, as last written
     loaded_standby_names: str = ""  # the last written value that the server has shown
@@ -119,6 +130,10 @@ class ControlFile(Struct, frozen=True):
     timeline: int = 0  # of the checkpoint
     is_in_recovery: bool = False  # a standby is running, has crashed, or was shut down
     checkpoint_data: bytes = b""  # the content of the checkpoint's WAL record
+    redo: int = 0  # where a recovery from that checkpoint begins
+    recovery_point: int = 0  # a standby is consistent once it has replayed up to here
+    recovery_timeline: int = 0  # of that point
+    awaits_backup_end: bool = False  # the recovery of a base backup has not reached its end
 
 
 class Postmaster(Struct, frozen=True):
@@ -252,7 +267,9 @@ class Instance:
         """Return the control file, with an empty identity if there is none."""
         try:
             content = (self.data / "global/pg_control").read_bytes()
-            identity, state, checkpoint, timeline = _CONTROL.unpack_from(content)
+            identity, state, checkpoint, redo, timeline, point, point_timeline, backup = _CONTROL.unpack_from(
+                content
+            )
         except (FileNotFoundError, NotADirectoryError, struct.error):
             return ControlFile()
         token = "".join(filter(str.isalnum, read_text(self.data / DECLARATION_FILE)[:32]))
@@ -264,6 +281,10 @@ class Instance:
             timeline,
             state in (_DB_SHUTDOWNED_IN_RECOVERY, _DB_IN_ARCHIVE_RECOVERY),
             content[_CHECKPOINT_COPY],
+            redo,
+            point,
+            point_timeline,
+            backup != 0,
         )
 
     def has_recorded_lineage(self) -> bool:

@@ -29,7 +29,8 @@ from msgspec import structs
 from standfast.agents.contract import OperationError
 from standfast.agents.postgresql.instance import ControlFile, FileTimes, Following, Instance
 from standfast.agents.postgresql.observation import has_source_wal, observe_source, read_newest_history
-from standfast.agents.postgresql.stopped_wal import WalLayout, locate_record_data
+from standfast.agents.postgresql.stopped_wal import locate_record_data
+from standfast.agents.postgresql.wal_records import WalLayout
 from standfast.wire.replica_agent import RESEED_COMMAND
 
 

@@ -135,7 +135,7 @@ class StandbyView(Struct):
     replayed: int = 0
     timeline: int = 0
     position: int = 0  # the greater of replayed and received, on `timeline`
-    is_locked: bool = False  # no login completes, so this was read from its files
+    is_from_files: bool = False  # the server answers no query; see standby_files.py
 
     @property
     def is_end_known(self) -> bool:

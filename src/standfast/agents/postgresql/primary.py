@@ -12,7 +12,6 @@ from standfast.agents.contract import Exit, OperationError, retry_generic_errors
 from standfast.agents.postgresql import archive, settings, slots, sql
 from standfast.agents.postgresql.instance import Instance, is_recent, read_text, update_file
 from standfast.agents.postgresql.left_recovery import has_left_recovery
-from standfast.agents.postgresql.locked_standby import inspect_standby
 from standfast.agents.postgresql.lowered_limits import apply_lowered_limits
 from standfast.agents.postgresql.observation import (
     BUNDLE,
@@ -35,6 +34,7 @@ from standfast.agents.postgresql.processes import (
 from standfast.agents.postgresql.replay import finish_replay
 from standfast.agents.postgresql.shared_config import publish_config
 from standfast.agents.postgresql.stalls import PromotionWatch, end_stalled_senders, track_blocking_standbys
+from standfast.agents.postgresql.standby_files import inspect_standby
 from standfast.agents.postgresql.timelines import ORIGIN_COMMENT
 from standfast.linux.waiting import poll, wait_until
 from standfast.wire.postgresql_names import derive_standby_name
@@ -43,6 +43,8 @@ from standfast.wire.replica_agent import BRANCHES_MAX, ReplicaReport, ReplicaSta
 RELOAD_S_MAX = 20.0
 FOREIGN_S = 120.0  # how long a foreign receiver is expected to reconnect after it was disconnected
 WAKE_S = 0.1  # interval for waking the WAL summarizer during a promotion
+
+_SESSION_TITLE = r".* (\[local|\S+\([0-9]+)"  # the user and the database, then the client's address
 
 # Files with the output of a checkpoint that runs in the background.
 _BARRIER_CHECKPOINT = "checkpoint"
@@ -64,13 +66,12 @@ def promote(instance: Instance, out: TextIO) -> None:
     ):
         raise OperationError(Exit.GENERIC, f"{instance.data} is not an intact copy of the cluster's database")
     if was_standby := instance.is_standby():
-        view = finish_replay(instance, out)
-        _prepare_timeline(instance, view, out)
+        view = _prepare_timeline(instance, finish_replay(instance, out), out)
         state.source = ""
         _reset_checkpoint(instance)
         _apply_standby_names(instance)
-        if view.is_locked:  # until it has reloaded, the setting from its start blocks every commit
-            instance.run((instance.find_program("pg_ctl"), "promote", "--no-wait", "-D", str(instance.data)))
+        if view.is_from_files:
+            _signal_promotion(instance)
         else:
             _request_promotion(instance)
         state.loaded_standby_names = state.standby_names
@@ -98,6 +99,15 @@ def _request_promotion(instance: Instance) -> None:
         )
 
 
+def _signal_promotion(instance: Instance) -> None:
+    """Promote a server that answers no query, as pg_ctl does. Until it has reloaded, its setting blocks every commit."""
+    if (server := instance.find_postmaster()) is None:
+        raise OperationError(Exit.NOT_RUNNING, "PostgreSQL is not running")
+    signal_children(instance, _SESSION_TITLE, signal.SIGTERM)  # any of them may block the replay
+    (instance.data / "promote").touch(0o600)
+    os.kill(server.pid, signal.SIGUSR1)
+
+
 def _await_end_of_recovery(instance: Instance, out: TextIO) -> None:
     """Wait until the server is writable or has exited. It removes standby.signal earlier than that."""
 
@@ -115,33 +125,32 @@ def _await_end_of_recovery(instance: Instance, out: TextIO) -> None:
     raise OperationError(Exit.GENERIC, "the server has not finished its recovery")
 
 
-def _prepare_timeline(instance: Instance, replayed: StandbyView, out: TextIO) -> None:
-    """Make the next timeline a child of the one that the standby has replayed, with an origin of its own."""
+def _prepare_timeline(instance: Instance, view: StandbyView, out: TextIO) -> StandbyView:
+    """Make the next timeline a child of the standby's last one, with an origin of its own. Return its final state."""
 
-    def read_final_timeline() -> int:
-        if not (view := inspect_standby(instance)).is_end_known:
+    def read_final_view() -> StandbyView:
+        if not (current := inspect_standby(instance)).is_end_known:
             raise OperationError(Exit.GENERIC, "the server has not finished its recovery")
-        return view.timeline
+        return current
 
-    timeline = (
-        replayed.timeline
-        if replayed.is_end_known
-        else retry_generic_errors(read_final_timeline, RELOAD_S_MAX, POLL_S)
-    )
+    if not view.is_end_known:
+        view = retry_generic_errors(read_final_view, RELOAD_S_MAX, POLL_S)
+    timeline = view.timeline
     if (newest := int(read_newest_history(instance)[-1].name)) > timeline:
         # The server would name that timeline as the parent, although it has none of its WAL.
         stop_server(instance, out, time_left_s(instance.env) / 2)
         for unreached in range(newest, timeline, -1):
             locate_history_file(instance, unreached).unlink(missing_ok=True)
         start_standby(instance, out)
-        retry_generic_errors(read_final_timeline, time_left_s(instance.env), POLL_S)
+        view = retry_generic_errors(read_final_view, time_left_s(instance.env), POLL_S)
     repair_summarizer(instance, timeline)
-    archive.prepare_promotion(instance, timeline, replayed.replayed, out)
+    archive.prepare_promotion(instance, timeline, view.position if view.is_from_files else view.replayed, out)
     # The server begins the new history file with a copy of this one, including its comments.
     parent = locate_history_file(instance, timeline)
     instance.state.promotion_origin = origin = os.urandom(8).hex()
     instance.save_state()
     update_file(parent, f"{read_text(parent)}{ORIGIN_COMMENT}{origin}\n")
+    return view
 
 
 def converge_primary(instance: Instance) -> ReplicaReport:

@@ -37,6 +37,7 @@ from standfast.agents.postgresql.observation import BUNDLE, fetch_updates, obser
 from standfast.agents.postgresql.shared_config import install_config, list_local_includes
 from standfast.agents.postgresql.shell_commands import build_command_environment, expand_command
 from standfast.agents.postgresql.standby import describe_unknown_data
+from standfast.agents.postgresql.standby_files import inspect_standby
 from standfast.agents.postgresql.timelines import is_on_timeline
 from standfast.decoding import from_json
 from standfast.linux.waiting import wait_until
@@ -123,8 +124,14 @@ def _rewind(instance: Instance) -> None:
     program = instance.find_program("pg_rewind")
     layout.check_layout(instance)
     # pg_rewind reads both control files, and does nothing if they predate the fork.
-    for server in (conninfo, ""):
-        sql.run_sql(instance, "checkpoint", server, STALL_S_MAX)
+    sql.run_sql(instance, "checkpoint", conninfo, STALL_S_MAX)
+    # A server that answers no query relies on the restartpoint of its shutdown.
+    if (
+        (server := instance.find_postmaster())
+        and server.status == "ready"
+        and not inspect_standby(instance).is_from_files
+    ):
+        sql.run_sql(instance, "checkpoint", "", STALL_S_MAX)
     _stop_server(instance)
     _retire_unfinished_rewind(instance)
     staging.set_aside(instance, "rewind")

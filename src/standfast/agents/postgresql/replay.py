@@ -10,13 +10,13 @@ from typing import TextIO
 from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s
 from standfast.agents.postgresql import processes, settings, sql, stopped_wal
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance
-from standfast.agents.postgresql.locked_standby import inspect_standby
 from standfast.agents.postgresql.observation import (
     StandbyView,
     read_history,
     read_newest_history,
 )
 from standfast.agents.postgresql.stalls import PromotionWatch
+from standfast.agents.postgresql.standby_files import inspect_standby
 from standfast.agents.servers import server_process
 from standfast.decoding import from_json
 from standfast.linux.file_replacement import replace_file_durably
@@ -38,7 +38,7 @@ _END_TRANSACTIONS = """
 
 
 def list_replay_conditions(instance: Instance, view: StandbyView) -> tuple[ReplicaCondition, ...]:
-    """Return the condition of a standby whose replay is paused or blocked, or that has no room for a promotion."""
+    """Return the condition of a standby that could not be promoted at once."""
     needed = PROMOTION_SEGMENTS * view.segment_bytes
     paths = (instance.data / "pg_wal", instance.data, instance.work)
     if full := next((path for path in paths if shutil.disk_usage(path).free < needed), None):
@@ -63,6 +63,13 @@ def list_replay_conditions(instance: Instance, view: StandbyView) -> tuple[Repli
             prevents_promotion=True,
             grace_s=BLOCKED_S if instance.order.source else 0,  # an election cannot wait
         )
+    elif view.is_from_files:
+        condition = ReplicaCondition(
+            kind=ConditionKind.NO_QUERIES,
+            text="PostgreSQL answers no query, so its position was read from pg_wal",
+            remedy="unless a promotion ends this, see the server's log",
+            prevents_promotion=True,
+        )
     else:
         return ()
     return (condition,)
@@ -71,7 +78,7 @@ def list_replay_conditions(instance: Instance, view: StandbyView) -> tuple[Repli
 def repair_replay(instance: Instance, view: StandbyView, out: TextIO) -> bool:
     """Remove an obstacle that would stop the replay, or an election, for good. Return whether the server was restarted."""
     if view.is_paused and _has_insufficient_settings(instance):
-        _restart_standby(instance, out)
+        restart_standby(instance, out)
         return True
     if _awaits_abandoned_record(instance, view):
         _shut_down(instance)
@@ -104,10 +111,11 @@ def finish_replay(instance: Instance, out: TextIO) -> StandbyView:
         watch.check_progress()
         view = retry_generic_errors(lambda: inspect_standby(instance), ANSWER_S_MAX, POLL_S)
         if view.is_paused and _has_insufficient_settings(instance):
-            _restart_standby(instance, out)
+            restart_standby(instance, out)
             continue
         _release_replay(instance, view)
-        is_replaying = view.replayed < view.position and not view.is_wal_exhausted
+        # Without SQL, only the promotion itself ends a pause. It replays the rest first.
+        is_replaying = view.replayed < view.position and not (view.is_wal_exhausted or view.is_from_files)
         if not (view.is_paused or view.is_blocked or is_replaying or has_unreadable_wal(instance, view)):
             return view
     raise OperationError(Exit.GENERIC, "the server has not finished its replay")
@@ -127,7 +135,8 @@ def _has_insufficient_settings(instance: Instance) -> bool:
     return bool(settings.list_lowered_capacities(instance, running))
 
 
-def _restart_standby(instance: Instance, out: TextIO) -> None:
+def restart_standby(instance: Instance, out: TextIO) -> None:
+    """Restart the server without making that a failure of the copy."""
     _shut_down(instance)
     processes.start_standby(instance, out)
 

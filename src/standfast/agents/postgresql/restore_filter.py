@@ -26,7 +26,6 @@ from standfast.agents.postgresql import history_files
 from standfast.agents.postgresql.instance import Instance, is_recent, read_text, update_file
 from standfast.agents.postgresql.observation import (
     observe_source,
-    observe_standby,
     read_history,
     read_newest_history,
 )
@@ -154,7 +153,7 @@ def _is_next_timeline_free(instance: Instance, command: str, timeline: int) -> b
     return result == f"{key}free"
 
 
-def prepare_promotion(instance: Instance, command: str, timeline: int) -> None:
+def prepare_promotion(instance: Instance, command: str, timeline: int, position: int) -> None:
     """Keep the next timeline from taking a number that the archive has, and let the server restore what it lacks."""
     close_archive(instance)
     if not command:
@@ -166,9 +165,7 @@ def prepare_promotion(instance: Instance, command: str, timeline: int) -> None:
                 break
             text = read_text(path)
         # The archive's own file is better, since standbys may archive it again, unless the server would follow it.
-        is_reachable = is_on_timeline(
-            parse_history(used, text), timeline, observe_standby(instance).replayed - 1
-        )
+        is_reachable = is_on_timeline(parse_history(used, text), timeline, position - 1)
         is_valid = len(parse_history(used, text)) > 1
         history_files.write_history_file(
             instance, used, text if is_valid and not is_reachable else history_files.PLACEHOLDER

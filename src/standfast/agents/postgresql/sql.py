@@ -59,6 +59,8 @@ _SCRAM_ITERATIONS = 4096
 _SESSION = (
     "-c search_path=pg_catalog -c statement_timeout=0 -c default_transaction_isolation=read\\ committed"
     " -c idle_session_timeout=0 -c idle_in_transaction_session_timeout=0"
+    # Otherwise a query that waits for a lock would keep its connection slot after the agent has given up.
+    " -c client_connection_check_interval=1s"
 )
 # For the local queries, which are repeated every second. Only a superuser may set these.
 _UNLOGGED = (

@@ -3,6 +3,8 @@
 from contextlib import suppress
 from typing import TextIO
 
+from msgspec import structs
+
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import processes, replay, restore_filter, settings, slots, sql, stopped_wal
 from standfast.agents.postgresql.instance import Instance, Postmaster, is_recent, read_text, update_file
@@ -12,7 +14,6 @@ from standfast.agents.postgresql.left_recovery import (
     has_left_recovery,
     record_following,
 )
-from standfast.agents.postgresql.locked_standby import inspect_standby
 from standfast.agents.postgresql.observation import (
     StandbyView,
     fetch_updates,
@@ -22,6 +23,7 @@ from standfast.agents.postgresql.observation import (
     read_source_history,
 )
 from standfast.agents.postgresql.shared_config import receive_config
+from standfast.agents.postgresql.standby_files import inspect_standby, read_standby_files
 from standfast.agents.postgresql.timelines import History, Rejoin, choose_rejoin
 from standfast.agents.servers import server_process
 from standfast.linux.waiting import wait_until
@@ -32,6 +34,7 @@ RETRY_S = 15.0  # pause after a failed seed
 FULL_S = 30.0  # how long a rewind waits for a free connection before a seed takes its place
 UPDATE_S = 5.0  # interval for copying the primary's configuration and slots
 STUCK_S = 60.0  # how long a recovery that needs the archive, or accepts no connections, may make no progress
+DAMAGED_S = 5.0  # how long a replay may fail to read received WAL before only a force promotes the copy
 DEFER_S = 3.0  # how long the server of a former primary stays down while its successor is elected
 ATTACH_S_MAX = 0.5  # wait for the server of a former primary, so that the same call attaches it
 DETACH_S_MAX = 0.5  # wait for a reload, so that the first report of an election has a final position
@@ -157,12 +160,14 @@ def _has_replayed_own_wal(instance: Instance) -> bool:
 def _converge_starting(instance: Instance, server: Postmaster, out: TextIO) -> ReplicaReport:
     """Handle a server that cannot be queried yet. It may need WAL from the primary to accept connections."""
     order = instance.order
-    if not order.may_rebuild:
-        _set_source(instance, "")
-        return _report_recovery(instance)
     try:
-        # The position is unknown, so the server may only follow a timeline that it is already heading for.
+        if not order.may_rebuild:
+            return _report_starting(instance, out)
+        # Without a position, the server may only follow a timeline that it is already heading for.
         is_safe = read_newest_history(instance) == observe_source(instance).history
+        if not is_safe and not instance.state.is_rewound and (view := read_standby_files(instance)):
+            rebuild = _rejoin(instance, view)
+            return _begin_rebuild(instance, rebuild, out) if rebuild else _report_recovery(instance)
         _set_source(instance, order.source if is_safe else "")
         segment = processes.read_awaited_segment(server)
         if _is_stuck(instance, segment) and segment:
@@ -172,11 +177,35 @@ def _converge_starting(instance: Instance, server: Postmaster, out: TextIO) -> R
     return _report_recovery(instance)
 
 
-def _is_stuck(instance: Instance, place: object) -> bool:
-    """Record how far the server's recovery has come, and return whether it has been there for STUCK_S."""
+def _report_starting(instance: Instance, out: TextIO) -> ReplicaReport:
+    """Detach a server that has not opened for reading, and report the position in its files once that is final."""
+    _set_source(instance, "")
+    view = read_standby_files(instance)
+    if view and view.receiver_pid:
+        processes.terminate_child(instance, view.receiver_pid)
+    if view is None or view.receiver_pid:
+        return _report_recovery(instance)
+    if replay.has_unreadable_wal(instance, view):
+        return _handle_damaged_wal(instance, view, out)
+    return _report_position(instance, view, is_settled=True)
+
+
+def _handle_damaged_wal(instance: Instance, view: StandbyView, out: TextIO) -> ReplicaReport:
+    """Withhold the position of a copy that may have confirmed commits behind a damaged record, unless it is forced."""
+    if instance.order.force and instance.order.force == instance.state.data_id:
+        replay.restart_standby(instance, out)  # the next server takes that record for the end of the WAL
+        return _report_recovery(instance)
+    report = _report_recovery(instance, "it cannot replay all WAL that it has received; see the server's log")
+    if report.state is ReplicaState.RECOVERING and _is_stuck(instance, view.replayed, DAMAGED_S):
+        return structs.replace(report, state=ReplicaState.UNCONFIRMED)
+    return report
+
+
+def _is_stuck(instance: Instance, place: object, limit_s: float = STUCK_S) -> bool:
+    """Record how far the server's recovery has come, and return whether it has been there for `limit_s`."""
     server, stamp = instance.find_postmaster(), instance.work / "recovery"
     update_file(stamp, f"{server and server.pid} {instance.order.term} {place}")
-    return not is_recent(stamp, STUCK_S)
+    return not is_recent(stamp, limit_s)
 
 
 def _detach(instance: Instance) -> StandbyView:
@@ -201,15 +230,13 @@ def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
     order, state = instance.order, instance.state
     needs_detach = state.source != order.source or (order.must_detach and not order.source)
     view = _detach(instance) if needs_detach else inspect_standby(instance)
-    if needs_detach and view.receiver_pid and order.requires_quorum:
+    if needs_detach and view.receiver_pid and (order.requires_quorum or view.is_from_files):
         # After a new source is set, this receiver could be taken for one that connects to it.
         return _report_recovery(instance, "its WAL receiver has not exited yet")
     if replay.repair_replay(instance, view, out):
         return _report_recovery(instance)
     if not order.source and replay.has_unreadable_wal(instance, view):
-        return _report_recovery(
-            instance, "it cannot replay all WAL that it has received; see the server's log"
-        )
+        return _handle_damaged_wal(instance, view, out)
     is_loaded = view.conninfo == settings.build_primary_conninfo(instance)
     if not is_loaded:
         settings.write_settings(instance)
@@ -239,6 +266,13 @@ def _converge_running(instance: Instance, out: TextIO) -> ReplicaReport:
     except OperationError as error:
         problem = str(error)
     is_settled = is_loaded and view.is_end_known and view.sender in {"", order.source}
+    return _report_position(instance, view, problem, is_settled=is_settled)
+
+
+def _report_position(
+    instance: Instance, view: StandbyView, problem: str = "", *, is_settled: bool
+) -> ReplicaReport:
+    order, state = instance.order, instance.state
     reported = ReplicaState.STREAMING if view.sender else ReplicaState.STANDBY
     report = ReplicaReport(
         state=reported if is_settled and not state.is_rewound else _report_recovery(instance).state,

@@ -5,34 +5,24 @@ Source: the PostgreSQL sources, access/xlog_internal.h, access/xlogrecord.h and 
 
 import struct
 
-from msgspec import Struct
-
 from standfast.agents.contract import OperationError
 from standfast.agents.postgresql.instance import Instance
 from standfast.agents.postgresql.timelines import parse_lsn
+from standfast.agents.postgresql.wal_records import WalLayout, align_length, get_header_bytes
 
 _PAGE_ADDRESS = struct.Struct("=8xQ")  # xlp_pageaddr; a recycled page has an earlier one
 _REMAINDER = struct.Struct("=16xI")  # xlp_rem_len
 _RECORD_LENGTH = struct.Struct("=I")  # xl_tot_len
-_SHORT_HEADER_BYTES, _LONG_HEADER_BYTES = 24, 40  # of a page; the first one of a segment has the long form
 _RECORD_HEADER_BYTES = 26  # XLogRecord and XLogRecordDataHeaderShort
-_ALIGNMENT = 8
-
-
-class WalLayout(Struct, frozen=True):
-    """The sizes of a WAL segment and of its pages."""
-
-    segment_bytes: int
-    page_bytes: int
 
 
 def compute_record_end(start: int, length: int, layout: WalLayout) -> int:
     """Return the position after a record that is shorter than a page."""
-    end = start + -(-length // _ALIGNMENT) * _ALIGNMENT
+    end = start + align_length(length)
     boundary = start - start % layout.page_bytes + layout.page_bytes
     if end <= boundary:
         return end
-    return end + _get_header_bytes(boundary, layout)
+    return end + get_header_bytes(boundary, layout)
 
 
 def locate_record_data(start: int, length: int, layout: WalLayout) -> list[tuple[int, int]]:
@@ -42,7 +32,7 @@ def locate_record_data(start: int, length: int, layout: WalLayout) -> list[tuple
     """
     position = start + _RECORD_HEADER_BYTES
     boundary = start - start % layout.page_bytes + layout.page_bytes
-    header_bytes = _get_header_bytes(boundary, layout)
+    header_bytes = get_header_bytes(boundary, layout)
     if position >= boundary:
         return [(position + header_bytes, length)]
     if position + length <= boundary:
@@ -70,12 +60,12 @@ def is_incomplete_record(instance: Instance, timeline: int, start: int, end: int
     """
     layout = WalLayout(*instance.read_wal_sizes())
     if start % layout.page_bytes == 0:
-        start += _get_header_bytes(start, layout)
+        start += get_header_bytes(start, layout)
     if end <= start or end % layout.page_bytes:
         return end <= start
     missing, page = _read_wal_field(instance, _RECORD_LENGTH, start, layout, timeline), start
     for page in range(start - start % layout.page_bytes + layout.page_bytes, end, layout.page_bytes):
-        missing, start = missing - (page - start), page + _get_header_bytes(page, layout)
+        missing, start = missing - (page - start), page + get_header_bytes(page, layout)
     is_continued = page == start or _read_wal_field(instance, _REMAINDER, page, layout, timeline) == missing
     return is_continued and missing > end - start
 
@@ -91,10 +81,6 @@ def has_long_recovery(instance: Instance, limit_bytes: int) -> bool:
     )
     page = limit - limit % layout.page_bytes
     return _read_wal_field(instance, _PAGE_ADDRESS, page, layout) == page
-
-
-def _get_header_bytes(page: int, layout: WalLayout) -> int:
-    return _SHORT_HEADER_BYTES if page % layout.segment_bytes else _LONG_HEADER_BYTES
 
 
 def _read_control_data(instance: Instance) -> dict[str, str] | None:

@@ -21,7 +21,7 @@ def write_data(data: Path, wal: Path, tablespace: Path, text: str) -> None:
     files = (data / "global/pg_control", data / "base/1", wal / SEGMENT, tablespace / "PG_15_1/2")
     for path in files:
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(text.ljust(64))
+        path.write_text(text.ljust(512))
     (data / "PG_VERSION").write_text("15")
     (data / "pg_tblspc").mkdir()
     (data / "pg_tblspc/7").symlink_to(tablespace)

@@ -2,7 +2,8 @@
 
 import pytest
 
-from standfast.agents.postgresql.stopped_wal import WalLayout, compute_record_end, locate_record_data
+from standfast.agents.postgresql.stopped_wal import compute_record_end, locate_record_data
+from standfast.agents.postgresql.wal_records import WalLayout
 
 SEGMENT = 2**24
 
