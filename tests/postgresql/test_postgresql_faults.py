@@ -450,3 +450,20 @@ def test_server_starts_after_max_connections_was_lowered(template: Path) -> None
         a.query("alter system set max_connections = 15")
         assert "keeps max_connections=" in a.call("demote")
         a.promote()
+
+
+def test_rewind_from_a_hung_source_continues_from_its_successor(template: Path) -> None:
+    with open_copies(template, 3) as (a, b, c):
+        for copy in (b, c):
+            copy.follow(a)
+        c.detach()
+        diverge(a, b)
+        c.follow(b)
+        c.await_rows("1")
+        with suspend(b.find_pid("checkpointer")):  # a rewind begins with a checkpoint of its source
+            a.give_order(source=b.node, may_rebuild=True)
+            a.reach(ReplicaState.REWINDING)
+            c.promote()
+            a.follow(c)
+        assert ReplicaState.SEEDING not in a.states
+        a.await_rows("1")

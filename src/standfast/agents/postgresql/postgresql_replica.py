@@ -281,6 +281,8 @@ def _print_report(report: ReplicaReport, out: TextIO) -> None:
 
 
 def _follow_order(instance: Instance, out: TextIO) -> ReplicaReport:
+    with suppress(OperationError, OSError):  # a worker that does not stop is still reported
+        standby.end_outdated_rebuild(instance, out)
     is_rebuilding = processes.is_worker_running(instance, "rebuild")
     instance.load_state()  # afterwards, since the worker writes it
     try:

@@ -39,6 +39,10 @@ DEFER_S = 3.0  # how long the server of a former primary stays down while its su
 ATTACH_S_MAX = 0.5  # wait for the server of a former primary, so that the same call attaches it
 DETACH_S_MAX = 0.5  # wait for a reload, so that the first report of an election has a final position
 
+_REBUILD_SOURCE = (
+    "rebuild-source"  # in the agent's directory: the node that the last seed or rewind copies from
+)
+
 
 def describe_unknown_data(instance: Instance) -> str:
     """Return why the data directory must be left alone, or "" if it is empty or may hold the cluster's database."""
@@ -51,6 +55,14 @@ def describe_unknown_data(instance: Instance) -> str:
     if not identity and not instance.is_empty():
         return f"{instance.data} is neither empty nor a PostgreSQL data directory; {remedy}"
     return describe_left_recovery(instance) if has_left_recovery(instance) else ""
+
+
+def end_outdated_rebuild(instance: Instance, out: TextIO) -> None:
+    """End a seed or rewind once another node is the primary. Its deposed source may hang, and would be awaited."""
+    source = read_text(instance.work / _REBUILD_SOURCE)
+    if instance.order.may_rebuild and source not in {"", instance.order.source}:
+        processes.stop_worker(instance, "rebuild", out)
+        (instance.work / _REBUILD_SOURCE).unlink()
 
 
 def report_rebuild(instance: Instance) -> ReplicaReport:
@@ -362,6 +374,7 @@ def _begin_rebuild(instance: Instance, kind: ReplicaState, out: TextIO) -> Repli
         observe_source(instance)
         processes.stop_worker(instance, "rebuild", out)
         progress.write_text(kind)
+        update_file(instance.work / _REBUILD_SOURCE, instance.order.source)
         with processes.switch_to_root():
             server_process.forget_main_process(instance.env)  # the server's exit is not a failure
         processes.start_worker(instance, "rebuild", out, kind)
