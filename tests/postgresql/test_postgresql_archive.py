@@ -29,6 +29,7 @@ from tests.support.waiting import eventually
 from standfast.agents.postgresql.archive import Takeover
 from standfast.agents.postgresql.instance import TAKEOVER_FILE, ArchiveProgress
 from standfast.agents.postgresql.restore_filter import RESTORE_S_MAX
+from standfast.agents.postgresql.timelines import ORIGIN_COMMENT
 from standfast.linux.process_table import read_start_time
 from standfast.wire.replica_agent import ConditionKind, ReplicaReport, ReplicaState
 
@@ -414,3 +415,32 @@ def test_seed_falls_back_to_pg_basebackup_with_the_rate_limit(template: Path) ->
         log = "".join(path.read_text() for path in b.folder.glob("run/standfast/output/*rebuild*"))
         assert "no such backup" in log
         assert "another database" in log
+
+
+class GuardedAlwaysArchive(PlainArchive):
+    """A directory to which the standbys archive too, with a command that refuses every duplicate."""
+
+    def list_settings(self) -> dict[str, str]:
+        return super().list_settings() | {"archive_mode": "always"}
+
+
+def test_history_file_that_is_pending_during_the_next_promotion_is_recognized_in_the_archive(
+    template: Path,
+) -> None:
+    archive, name = GuardedAlwaysArchive(), "00000003.history"
+    with open_copies(template, prepare=archive.prepare) as (a, b):
+        b.follow(a)
+        a.call("demote")
+        a.promote()
+        a.wait_for(lambda _: name in archive.list_names())
+        b.follow(a)
+        b.wait_for(lambda _: (b.data / f"pg_wal/archive_status/{name}.ready").exists())
+        a.call("demote")
+        b.promote()
+        assert (b.data / "pg_wal" / name).read_text() == (archive.root / "wal" / name).read_text()
+        with (b.data / "pg_wal" / name).open("a") as file:  # as if the agent had died during the promotion
+            file.write(f"{ORIGIN_COMMENT}0f\n")
+        b.call("demote")
+        assert name in list_spool(b, "ready")
+        b.give_order()
+        b.wait_for(lambda _: skip_pauses(b) or name not in list_spool(b, "ready"))

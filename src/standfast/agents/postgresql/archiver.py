@@ -111,6 +111,8 @@ def _archive_file(instance: Instance, module: ModuleArchiver, name: str) -> None
         return
     if history_files.is_skipped(instance, name) and _is_name_taken(instance, name):
         return
+    if history_files.is_history_file(name):  # it may have been spooled during a promotion
+        history_files.restore_history_file(wal_spool.locate_spool(instance) / name)
     push = module.push if settings.library else partial(_run_archive_command, instance, settings.command)
     try:
         push(name)

@@ -7,11 +7,18 @@ Source: the PostgreSQL documentation, "Timelines".
 """
 
 import re
+from pathlib import Path
 
 from standfast.agents.postgresql import wal_spool
 from standfast.agents.postgresql.instance import ControlFile, Instance, read_text, update_file
 from standfast.agents.postgresql.observation import locate_history_file, read_history, read_newest_history
-from standfast.agents.postgresql.timelines import History, cut_history_file, is_on_timeline, parse_history
+from standfast.agents.postgresql.timelines import (
+    History,
+    cut_history_file,
+    is_on_timeline,
+    parse_history,
+    remove_pending_origins,
+)
 
 PLACEHOLDER = "# Standfast: this timeline belongs to another branch of the database\n"
 
@@ -22,6 +29,12 @@ def write_history_file(instance: Instance, timeline: int, text: str) -> None:
     (path.parent / "archive_status").mkdir(mode=0o700, exist_ok=True)
     update_file(path.parent / f"archive_status/{path.name}.done", "")
     update_file(path, text)
+
+
+def restore_history_file(path: Path) -> None:
+    """Make a history file identical to its other copies again, after a promotion has appended its origin to it."""
+    if original := remove_pending_origins(read_text(path)):
+        update_file(path, original)
 
 
 def fill_gaps(instance: Instance) -> None:

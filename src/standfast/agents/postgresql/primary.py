@@ -10,6 +10,7 @@ from typing import TextIO
 
 from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s
 from standfast.agents.postgresql import archive, settings, slots, sql
+from standfast.agents.postgresql.history_files import restore_history_file
 from standfast.agents.postgresql.instance import Instance, is_recent, read_text, update_file
 from standfast.agents.postgresql.left_recovery import has_left_recovery
 from standfast.agents.postgresql.lowered_limits import apply_lowered_limits
@@ -77,6 +78,7 @@ def promote(instance: Instance, out: TextIO) -> None:
         state.loaded_standby_names = state.standby_names
         instance.save_state()
     _await_end_of_recovery(instance, out)
+    _restore_parent_history(instance)
     if was_standby:
         apply_lowered_limits(instance, out)
     retry_generic_errors(lambda: sql.update_roles(instance, RELOAD_S_MAX), RELOAD_S_MAX, POLL_S)
@@ -151,6 +153,14 @@ def _prepare_timeline(instance: Instance, view: StandbyView, out: TextIO) -> Sta
     instance.save_state()
     update_file(parent, f"{read_text(parent)}{ORIGIN_COMMENT}{origin}\n")
     return view
+
+
+def _restore_parent_history(instance: Instance) -> None:
+    """Undo the edit of `_prepare_timeline` once the server has copied it, so that no standby or archive receives it."""
+    with suppress(OSError):
+        if not instance.is_standby():
+            for parent in read_newest_history(instance)[-2:-1]:
+                restore_history_file(locate_history_file(instance, int(parent.name)))
 
 
 def converge_primary(instance: Instance) -> ReplicaReport:

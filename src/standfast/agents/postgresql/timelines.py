@@ -55,6 +55,14 @@ def cut_history_file(text: str, timeline: int) -> str:
     return text[: ends[-1]] + text[ends[-1] :].partition("\n")[0] + "\n" if ends else ""
 
 
+def remove_pending_origins(text: str) -> str:
+    """Return a history file without the comments that were appended to it for the next promotion."""
+    lines = text.splitlines(keepends=True)
+    while lines and lines[-1].startswith(ORIGIN_COMMENT):
+        lines.pop()
+    return "".join(lines)
+
+
 def is_on_timeline(history: History, timeline: int, position: int) -> bool:
     """Return whether a history reaches a position on this timeline."""
     return [branch.name for branch in history if branch.start <= position][-1:] == [str(timeline)]
