@@ -5,10 +5,11 @@ ends with it.
 """
 
 import signal
+import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
-from tests.postgresql.unfenced_lab import NODES, UnfencedLab
+from tests.postgresql.unfenced_lab import NODES, UnfencedLab, locate_data_disk
 
 from standfast.lab.client_protocol import DaemonAction
 from standfast.lab.layout import CORE
@@ -117,6 +118,25 @@ def kill_daemon(site: UnfencedLab, primary: str, *_: str) -> Iterator[None]:
 
 
 @contextmanager
+def hang_processes(site: UnfencedLab, primary: str, *_: str) -> Iterator[None]:
+    """The kernel keeps answering ARP and accepting connections."""
+    site.lab.freeze(primary)
+    yield
+    site.lab.thaw(primary)
+
+
+@contextmanager
+def hang_data_disk(site: UnfencedLab, primary: str, *_: str) -> Iterator[None]:
+    """Every write to the disk blocks, and its process cannot be killed. The lab needs `has_data_disks`."""
+    disk = locate_data_disk(site.directory, primary)
+    subprocess.run(["fsfreeze", "--freeze", disk], check=True)
+    try:
+        yield
+    finally:
+        subprocess.run(["fsfreeze", "--unfreeze", disk], check=True)
+
+
+@contextmanager
 def abandon_server(site: UnfencedLab, primary: str, *_: str) -> Iterator[None]:
     """The node leaves the cluster and its daemon hangs, so the server stays writable and reachable."""
     site.machines.kill_daemon(primary, signal.SIGSTOP)
@@ -183,3 +203,4 @@ FAULTS = (
     reboot_secondary,
     start_without_primary,
 )
+HALF_DEAD_FAULTS = (hang_processes, hang_data_disk, kill_daemon)

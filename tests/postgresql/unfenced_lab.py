@@ -208,17 +208,40 @@ class UnfencedLab(OcfCluster):
         self.log(f"pgBackRest has recovered all {len(due)} rows")
 
 
+def locate_data_disk(directory: Path, node: str) -> Path:
+    """Return where the host has mounted the file system of a node's /var/lib/postgresql."""
+    return directory / f"disk-{node}"
+
+
+def _mount_data_disk(disk: Path, stack: ExitStack) -> str:
+    """Create and mount a file system that can be frozen, and return the boot script that puts it into place."""
+    disk.mkdir()
+    image = disk.with_suffix(".img")
+    subprocess.run(["mkfs.ext4", "-q", image, "600M"], check=True)
+    subprocess.run(["mount", "-o", "loop", image, disk], check=True)
+    stack.callback(subprocess.run, ["umount", "--lazy", disk], check=True)
+    home = Path(DATA).parent
+    return f"mkdir -p {home}; [ {home} -ef {disk} ] || mount --bind {disk} {home}"
+
+
 @contextmanager
-def open_unfenced_lab() -> Iterator[UnfencedLab]:
+def open_unfenced_lab(*, has_data_disks: bool = False) -> Iterator[UnfencedLab]:
     """Boot the nodes without their daemons."""
     need_corosync()
     with tempfile.TemporaryDirectory(prefix="sf-pg-", dir="/tmp") as name, ExitStack() as stack:
         directory = Path(name)
         subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", directory], check=True)
         stack.callback(subprocess.run, ["umount", "--lazy", directory], check=True)
+        boot_scripts = {
+            node: _mount_data_disk(locate_data_disk(directory, node), stack)
+            for node in NODES
+            if has_data_disks
+        }
         (config := directory / "cluster.conf").write_text(CONFIG)
         options = LabOptions(
             directory=directory / "lab", config=config, corosync=True, postgresql=True, start_daemons=False
         )
         with Lab.up(options) as lab, report_lab_logs(options.directory):
-            yield UnfencedLab(lab, directory)
+            site = UnfencedLab(lab, directory)
+            site.boot_scripts = boot_scripts
+            yield site

@@ -199,8 +199,20 @@ def _check_overlaps(before: ExploredWorld, after: ExploredWorld) -> Iterator[str
     for pair in sorted(after.overlaps):
         is_stuck = _are_stops_stuck(*map(after.machines.get, pair))
         is_ending = overlaps(before, pair) and (is_stuck or not overlaps(after, pair))
-        if not is_ending and not is_apart(after, pair) and not _is_overlap_shown(after, pair):
+        is_replaced = is_stuck and any(_has_stuck_copy(after, nodeid) for nodeid in pair)
+        if (
+            not (is_ending or is_replaced)
+            and not is_apart(after, pair)
+            and not _is_overlap_shown(after, pair)
+        ):
             yield f"V1: node{pair[0]} and node{pair[1]} have the same resource, although neither is lost"
+
+
+def _has_stuck_copy(world: ExploredWorld, nodeid: int) -> bool:
+    """Return True if a node has failed to stop its copy of a replicated database that requires only quorum."""
+    machine = world.machines[nodeid]
+    is_broken = any(is_copy(name) and phase == BROKEN for name, phase in machine.truth.items())
+    return is_broken and world.database is not None and DB in list_quorum_services(machine.disk)
 
 
 def _is_overlap_shown(world: ExploredWorld, pair: tuple[int, int]) -> bool:

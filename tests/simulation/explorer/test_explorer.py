@@ -40,6 +40,7 @@ SEARCHES = [
     "two leader-no-device requires 3",
     "three mixed requires 2",
     "three quorum-replicated-no-device detach 2",
+    "three quorum-replicated-no-device full-stops 3",
     "two mixed-no-device lone-node 3",
     "leases follower fencing 3",
     "leases follower votes 2",

@@ -38,6 +38,8 @@ EXCEPTIONS = [
     ("V1 the step merges the nodes", NO_DEVICE, "isolate 1; reconnect", "isolate 1; reconnect ! run web 1 2"),
     ("V1 the stop has failed", NO_DEVICE,
      "isolate 1; reconnect ! run web 1 2 ! fail-stop web 1", "isolate 1; reconnect ! run web 1 2 ! fail-stop db 1"),
+    ("V1 the database cannot be stopped", DETACH,
+     "stops-fail 1; cluster-stop; cluster-start", "stops-fail 1; crash db ! run vip 1 2"),
     ("V1 the status shows both instances", FLOATING, SECOND_INSTANCE, f"{SECOND_INSTANCE} ! hide-problems"),
     ("V2 the cluster had a problem", NO_DEVICE, "lock; power-loss 2 ! halt web", "lock; unlock; power-loss 2 ! halt web"),
     ("V2 no daemon was running", NO_DEVICE,

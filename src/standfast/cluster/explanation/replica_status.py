@@ -11,6 +11,7 @@ from standfast.cluster.state import ClusterState
 from standfast.conf.policy_model import ReplicationPolicy
 from standfast.services.scheduler.operator_advice import format_service_command
 from standfast.wire.control.replicas import CopyStatus, FailoverRisk, ReplicaStatus
+from standfast.wire.protocol_versions import STUCK_STOPS_SINCE
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
 from standfast.wire.replica_slots import list_lost_slots
 
@@ -68,7 +69,12 @@ def _build_status(state: ClusterState, view: CloneView) -> ReplicaStatus:
     blockage = _describe_blocked_writes(record, reports, view, is_fixed=is_fixed) if is_serving else ""
     if not (text := text or blockage):
         failover, text = _assess_failover(record, present, reports, view)
-    if failover is not FailoverRisk.UNAVAILABLE and (limit := describe_fencing_limit(state, view.name)):
+    needs_stop = not view.requires_quorum or state.protocol < STUCK_STOPS_SINCE
+    if (
+        failover is not FailoverRisk.UNAVAILABLE
+        and needs_stop
+        and (limit := describe_fencing_limit(state, view.name))
+    ):
         text += (
             f", but none follows if the primary cannot be stopped: {limit}; "
             f"fix the cause, then run: {format_service_command('cleanup', view.name)}"

@@ -130,7 +130,12 @@ def revoke_releases(state: ClusterState, redefined: Collection[ServiceName]) -> 
 
 
 def _list_stuck_services(state: ClusterState, member: Member) -> set[ServiceName]:
-    """Return the instances to release from a member. Its copy stays, since no other node could run it."""
+    """Return the instances to release from a member. Its copy stays, since no other node could run it.
+
+    A full stop releases nothing, because it must report what has not stopped.
+    """
+    if state.halt is not None:
+        return set()
     names = set(member.stuck_stops).intersection(list_releasable_services(state, member.nodeid))
     return {name for name in names if not (is_copy(name) or is_assigned(state.service(name), member.nodeid))}
 
