@@ -161,17 +161,16 @@ def edge() -> Iterator[Edge]:
         assert result.verdict is Verdict.KEPT, result.because
 
 
-def test_address_stays_on_a_hung_node_and_fails_over_when_that_loses_power(edge: Edge) -> None:
+def test_address_fails_over_from_a_hung_node_after_a_wait_that_the_status_explains(edge: Edge) -> None:
     edge.place_services("vapp1")
     edge.lab.freeze("vapp1")
     edge.await_conflict("vapp2")
     status = edge.node("vapp2").run(["standfast", "status"]).stdout
     assert CONFLICT in " ".join(status.split()), status
     assert CONFLICT in edge.run("vapp2", "why vip")
-    assert edge.list_holders(ADDRESS) == ["vapp1"]
-    edge.lab.kill("vapp1")
     edge.await_responses("vapp2")
-    assert edge.list_holders(PROTECTED) == []
+    assert [edge.list_holders(address) for address in ADDRESSES] == [["vapp2"]] * 2
+    assert edge.list_holders(PROTECTED) == ["vapp1"]
     assert "agent.failed" not in edge.log()
 
 

@@ -23,6 +23,7 @@ from standfast.engine.corosync.heartbeats import TURNS_MISSED_MAX
 from standfast.fencing.power_probe import SILENT_PINGS
 from standfast.linux.disk_space import HUNG_S
 from standfast.node import watchdog
+from standfast.node.daemon import address_lifetime_subsystem as lifetimes
 from standfast.node.daemon.liveness import GRACE_TIMEOUTS
 from standfast.node.daemon.storage.dlm_subsystem import WITHDRAWAL_S_MAX
 from standfast.node.fencing.device_checks import POWER_DOWN_S
@@ -166,6 +167,12 @@ def _list_withdrawals() -> Iterator[Row]:
     )
     yield "A lost node returns without a restart", action, "at once", ""
     yield "A node has stale DLM locks, or `dlm_controld` has exited", action, "at once", ""
+    yield (
+        "The daemon hangs, or has died and is not restarted",
+        "remove its virtual IPs with `requires=quorum`",
+        f"{lifetimes.LIFETIME_S_MIN} s, or the stall tolerance plus {lifetimes.STALL_MARGIN_S} s if that is longer",
+        "stall_tolerance",
+    )
     unit = (ROOT / "systemd/standfastd.service").read_text()
     watchdog_s = int(unit.partition("\nWatchdogSec=")[2].split()[0])
     delay = f"{watchdog_s} s, or the stall tolerance plus {watchdog_s // 2} s if that is longer"

@@ -13,7 +13,6 @@ from collections.abc import Iterator
 from msgspec import Struct
 
 from standfast.linux.netlink_messages import (
-    ATTRIBUTE,
     HEADER,
     IFLA_IFNAME,
     LINK,
@@ -21,7 +20,7 @@ from standfast.linux.netlink_messages import (
     RTM_DELADDR,
     RTM_NEWADDR,
     RTMGRP_IFADDR,
-    align_length,
+    encode_attribute,
     parse_local_address,
     parse_messages,
 )
@@ -130,13 +129,8 @@ def _request(kind: int, body: bytes) -> None:
 
 
 def _encode_string(kind: int, value: str) -> bytes:
-    return _encode_attribute(kind, value.encode() + b"\0")
+    return encode_attribute(kind, value.encode() + b"\0")
 
 
 def _encode_integer(kind: int, value: int) -> bytes:
-    return _encode_attribute(kind, _INTEGER.pack(value))
-
-
-def _encode_attribute(kind: int, value: bytes) -> bytes:
-    length = ATTRIBUTE.size + len(value)
-    return ATTRIBUTE.pack(length, kind) + value + b"\0" * (align_length(length) - length)
+    return encode_attribute(kind, _INTEGER.pack(value))

@@ -1,5 +1,7 @@
-"""Parses netlink messages and their attributes. Source: netlink(7), rtnetlink(7)."""
+"""Receives and parses netlink messages and their attributes. Source: netlink(7), rtnetlink(7)."""
 
+import os
+import socket
 import struct
 from collections.abc import Iterator
 from ipaddress import ip_address
@@ -10,10 +12,27 @@ LINK = struct.Struct("=BxHiII")  # ifinfomsg: family, type, index, flags, which 
 ADDRESS = struct.Struct("=BBBBI")  # ifaddrmsg: family, prefix, flags, scope, the link's index
 
 NLMSG_ERROR = 2
-RTM_NEWADDR, RTM_DELADDR = 20, 21
+RTM_GETLINK, RTM_NEWADDR, RTM_DELADDR, RTM_GETADDR = 18, 20, 21, 22
 IFLA_IFNAME = 3
 RTMGRP_LINK, RTMGRP_IFADDR = (0x1, 0x10 | 0x100)  # multicast groups; the second is for IPv4 and IPv6
 _IFA_ADDRESS, _IFA_LOCAL = 1, 2
+_LINK_FLAGS = {"UP": 0x1, "LOOPBACK": 0x8, "NOARP": 0x80, "SLAVE": 0x800, "LOWER_UP": 0x10000}
+_NLMSG_DONE = 3
+_ERRNO = struct.Struct("=i")
+_PIECE_BYTES = 32 * 1024  # maximum size of one part of a dump
+
+
+def receive_reply(kernel: socket.socket) -> Iterator[bytes]:
+    """Yield the bodies of the messages that answer a dump or an acknowledged request. Raises OSError."""
+    while True:
+        length = kernel.recv_into(bytearray(1), 1, socket.MSG_PEEK | socket.MSG_TRUNC)
+        for kind, body in parse_messages(kernel.recv(max(length, _PIECE_BYTES))):
+            if kind not in {_NLMSG_DONE, NLMSG_ERROR}:
+                yield body
+            elif number := -_ERRNO.unpack_from(body)[0]:
+                raise OSError(number, os.strerror(number))
+            else:
+                return
 
 
 def parse_messages(datagram: bytes) -> Iterator[tuple[int, bytes]]:
@@ -44,6 +63,17 @@ def parse_local_address(body: bytes) -> str | None:
     found = parse_attributes(body, ADDRESS.size)
     packed = found.get(_IFA_LOCAL, found.get(_IFA_ADDRESS, b""))
     return str(ip_address(packed)) if len(packed) in {4, 16} else None
+
+
+def encode_attribute(kind: int, value: bytes) -> bytes:
+    """Return an attribute with its header and padding."""
+    length = ATTRIBUTE.size + len(value)
+    return ATTRIBUTE.pack(length, kind) + value + bytes(align_length(length) - length)
+
+
+def name_link_flags(flags: int) -> tuple[str, ...]:
+    """Return those flags of a link that matter to a virtual IP, as `ip link` shows them."""
+    return tuple(name for name, bit in _LINK_FLAGS.items() if flags & bit)
 
 
 def align_length(length: int) -> int:

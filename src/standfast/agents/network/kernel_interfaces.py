@@ -1,4 +1,4 @@
-"""Reads the local interfaces and addresses over netlink, forevery check and restart of a virtual IP.
+"""Reads the local interfaces and addresses over netlink, for every check and restart of a virtual IP.
 
 Source: rtnetlink(7), recv(2).
 """
@@ -8,7 +8,6 @@ import select
 import socket
 import struct
 import sys
-from collections.abc import Iterator
 
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.network.interfaces import Address, Interface, InterfaceAddress, mark_lost_uplinks
@@ -17,29 +16,26 @@ from standfast.linux.netlink_messages import (
     HEADER,
     IFLA_IFNAME,
     LINK,
-    NLMSG_ERROR,
+    RTM_GETADDR,
+    RTM_GETLINK,
     RTMGRP_IFADDR,
     RTMGRP_LINK,
+    name_link_flags,
     parse_attributes,
     parse_local_address,
-    parse_messages,
+    receive_reply,
 )
 
 ANSWER_S_MAX = 10  # the kernel replies immediately unless it hangs
 TRIES = 5  # attempts to dump a list that keeps changing
 
-_RTM_GETLINK, _RTM_GETADDR = 18, 22
 _REQUEST_ALL = 0x301
-_NLMSG_DONE = 3
 _IFLA_ADDRESS, _IFLA_LINK, _IFLA_MASTER, _IFLA_LINKINFO, _IFLA_LINK_NETNSID = 1, 5, 10, 18, 37
 _IFLA_INFO_KIND = 1
 _STACKED = frozenset(("vlan", "macvlan", "ipvlan"))
 _IFA_F_NODAD, _IFA_F_DADFAILED = 0x02, 0x08
 _ARPHRD_ETHER = 1
-_FLAGS = {"UP": 0x1, "LOOPBACK": 0x8, "NOARP": 0x80, "SLAVE": 0x800, "LOWER_UP": 0x10000}
 _FAMILIES: dict[int, str] = {socket.AF_INET: "inet", socket.AF_INET6: "inet6"}
-_ERRNO = struct.Struct("=i")
-_PIECE_BYTES = 32 * 1024  # maximum size of one part of a dump
 _WITHOUT_COUNTERS = struct.pack("=HHI", 8, 29, 1 << 3)
 """IFLA_EXT_MASK with RTEXT_FILTER_SKIP_STATS. Without a mask, an oversized link silently ends the dump."""
 
@@ -50,9 +46,9 @@ def interfaces() -> tuple[Interface, ...]:
         with _open_rtnetlink() as kernel:
             kernel.settimeout(ANSWER_S_MAX)
             links = _request_netlink_dump(
-                kernel, _RTM_GETLINK, bytes(LINK.size) + _WITHOUT_COUNTERS, RTMGRP_LINK
+                kernel, RTM_GETLINK, bytes(LINK.size) + _WITHOUT_COUNTERS, RTMGRP_LINK
             )
-            listed = _request_netlink_dump(kernel, _RTM_GETADDR, bytes(ADDRESS.size), RTMGRP_IFADDR)
+            listed = _request_netlink_dump(kernel, RTM_GETADDR, bytes(ADDRESS.size), RTMGRP_IFADDR)
     except OSError as error:
         why = error.strerror or f"no answer within {ANSWER_S_MAX} s"
         text = f"cannot read this node's addresses from the kernel: {why}; try: ip address"
@@ -75,7 +71,7 @@ def is_assigned(interface: Interface, address: Address) -> bool:
     """Return whether an interface has an address now, without decoding all others. Raises OSError."""
     with _open_rtnetlink() as kernel:
         kernel.settimeout(ANSWER_S_MAX)
-        listed = _request_netlink_dump(kernel, _RTM_GETADDR, bytes(ADDRESS.size), RTMGRP_IFADDR)
+        listed = _request_netlink_dump(kernel, RTM_GETADDR, bytes(ADDRESS.size), RTMGRP_IFADDR)
     packed = address.packed
     return any(
         packed in body
@@ -96,7 +92,7 @@ def _decode_interface(body: bytes, addresses: tuple[InterfaceAddress, ...]) -> I
     return Interface(
         name=os.fsdecode(found.get(IFLA_IFNAME, b"").partition(b"\0")[0]),
         index=index,
-        flags=tuple(name for name, bit in _FLAGS.items() if flags & bit),
+        flags=name_link_flags(flags),
         is_ethernet=kind == _ARPHRD_ETHER,
         mac=found.get(_IFLA_ADDRESS, b"").hex(":"),
         addresses=addresses,
@@ -117,23 +113,11 @@ def _request_netlink_dump(kernel: socket.socket, request: int, body: bytes, chan
         with _open_rtnetlink() as listener:
             listener.bind((0, changes))
             kernel.send(HEADER.pack(HEADER.size + len(body), request, _REQUEST_ALL, 1, 0) + body)
-            found = list(_receive_dump(kernel))
+            found = list(receive_reply(kernel))
             if not select.select([listener], [], [], 0)[0]:
                 return found
         seen += found
     return seen
-
-
-def _receive_dump(kernel: socket.socket) -> Iterator[bytes]:
-    while True:
-        length = kernel.recv_into(bytearray(1), 1, socket.MSG_PEEK | socket.MSG_TRUNC)
-        for kind, body in parse_messages(kernel.recv(max(length, _PIECE_BYTES))):
-            if kind not in {_NLMSG_DONE, NLMSG_ERROR}:
-                yield body
-            elif number := -_ERRNO.unpack_from(body)[0]:
-                raise OSError(number, os.strerror(number))
-            else:
-                return
 
 
 def _open_rtnetlink() -> socket.socket:

@@ -39,6 +39,7 @@ from standfast.node.control.status_line import (
     is_leaving,
     needs_watchdog,
 )
+from standfast.node.daemon.address_lifetime_subsystem import AddressLifetimeSubsystem, ObservedExecutor
 from standfast.node.daemon.attribute_subsystem import AttributeSubsystem
 from standfast.node.daemon.config_subsystem import ConfigSubsystem
 from standfast.node.daemon.corosync_subsystem import CorosyncSubsystem, describe_unreachable_nodes
@@ -162,10 +163,11 @@ class Daemon:
             self._iscsi.wait_for_disks,
             compute_credit_s=self._self_fencing.compute_credit_s,
         )
+        lifetimes = AddressLifetimeSubsystem(runtime)
         self._services = services = ServiceSubsystem(
             paths,
             setup.agents,
-            executor,
+            ObservedExecutor(executor, lifetimes),
             self._gate,
             agent_directories=setup.agent_directories,
             bus=setup.bus,
@@ -176,6 +178,7 @@ class Daemon:
             tasks=tasks,
         )
         self._service_manager, self._discovery = services.service_manager, services.discovery
+        lifetimes.list_running_trees = self._service_manager.iter_running_trees
         self._endpoints = EndpointSubsystem(runtime, executor, self._service_manager)
         self._readiness = ReadinessSubsystem(runtime, services)
         peers = PeerQuestionHandler(
@@ -269,6 +272,7 @@ class Daemon:
             handle_application_call=ApplicationApi(self._locks, self._attributes, history).handle_call,
         )
         self._subsystems: tuple[Subsystem, ...] = (
+            lifetimes,
             self._fencing,
             self._config,
             self._services,

@@ -42,6 +42,7 @@ from standfast.node.control.control_socket import open_control_socket
 from standfast.node.corosync.corosync_process import CONF
 from standfast.node.corosync.node_list_server import serve_node_list, serve_solo_node_list
 from standfast.node.daemon import exit_reason as exits
+from standfast.node.daemon.address_lifetime_subsystem import keep_inherited_addresses
 from standfast.node.daemon.assembly import Daemon
 from standfast.node.daemon.sd_notify import send_final_status
 from standfast.node.daemon.start_signals import EarlySignalHandlers, SignalKeepingLoop, block_signals_for_exec
@@ -170,6 +171,7 @@ def _start_daemon(options: Invocation, open_watchdog: Callable[[Path], Watchdog]
             environ, signals, name=options.name, engine=options.engine, agent_directories=agents
         )
         _refuse_start_without_sbd(setup)
+        keep_inherited_addresses(setup)
         stall_detector = StallDetector()
         with asyncio.Runner(
             loop_factory=lambda: PrestartedExecutorLoop(StallDetectingSelector(stall_detector))

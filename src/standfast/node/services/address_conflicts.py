@@ -1,7 +1,7 @@
 """Explains why a start waits for its virtual IP, and whether the machine that answers for it is a lost node.
 
 A lost node that still answers either hangs, or is cut off from the cluster's traffic only, usually by a firewall.
-It must keep the address in both cases, so `arp_probe=0` would be the wrong advice.
+On a hung node the address usually expires. The other must keep it, so `arp_probe=0` would be the wrong advice.
 """
 
 from collections.abc import Mapping
