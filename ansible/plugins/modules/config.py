@@ -38,6 +38,12 @@ options:
       - If this is given, I(domains) replaces all failover domains.
     type: list
     elements: dict
+  health_checks:
+    description:
+      - The health checks, each with C(name) and C(settings), and optionally C(services) and C(keep_running).
+      - A new or changed check runs once on every node before it is activated, also in check mode.
+    type: list
+    elements: dict
   allow_interruption:
     description: Apply a change that stops, restarts or moves a service. Otherwise such a change fails.
     type: bool
@@ -65,13 +71,18 @@ EXAMPLES = """
           - {agent: systemd, settings: {name: nginx}}
   run_once: true
 
-- name: Declare an address that fails over without a fence device
+- name: Declare an address that fails over without a fence device, and follows a healthy HAProxy
   standfast.ha.config:
     services:
       - name: vip
         settings: {requires: quorum}
         resources:
           - {agent: ip, settings: {address: 10.1.4.150/24}}
+    health_checks:
+      - name: haproxy
+        settings: {script: "curl -fs http://127.0.0.1/health", interval: 1, damping: 2}
+        services: [vip]
+        keep_running: true
   run_once: true
 """
 
@@ -106,13 +117,14 @@ def main():
         "domains": items,
         "fence_devices": {**items, "no_log": True},
         "services": {**items, "no_log": True},
+        "health_checks": {**items, "no_log": True},
         "allow_interruption": {"type": "bool", "default": False},
         "force": {"type": "bool", "default": False},
         **commands.CLUSTER_ARGUMENTS,
         **commands.WAIT_ARGUMENTS,
     }
     module = AnsibleModule(arguments, required_together=[("cluster_name", "nodes")], supports_check_mode=True)
-    sections = commands.hide_parameters(module, "fence_devices", "services")
+    sections = commands.hide_parameters(module, "fence_devices", "services", "health_checks")
     sections.update({name: module.params[name] for name in ("settings", "links", "domains")})
     options = commands.build_options(module)
     options += ["--yes"] if module.params["allow_interruption"] else []
@@ -122,6 +134,9 @@ def main():
     result = commands.run_standfast(module, "config", "declare", "-", *options, data=definition)
     for warning in result["warnings"]:
         module.warn(warning)
+    for check in result["plan"].get("checks", []) if result["plan"] else []:
+        if check["value"] == 0:
+            module.warn(f"health check {check['attribute']} fails on {check['node']}: {check['problem']}")
     steps = result["plan"]["services"] if result["plan"] else []
     description = result["diff"] + "".join(f"{step['what']} {step['service']}\n" for step in steps)
     commands.exit_with_change(

@@ -27,6 +27,7 @@ from standfast.quantities import parse_size
 ALL = "all"
 CHECK_KINDS = ("ping", "link", "script")
 CHECK_TIMES = ("interval", "timeout", "damping")
+CHECK_COUNTS = ("rise", "fall")
 VALUE_TESTS = (Comparison.EQUALS, Comparison.NOT_EQUALS, Comparison.MIN, Comparison.MAX)
 AMOUNT_MAX = 2**63 - 1
 
@@ -125,13 +126,18 @@ def build_node_attributes(node: Element) -> Arguments:
 
 
 def build_node_check(element: Element) -> NodeCheck:
-    """Build a <healthcheck>."""
+    """Build a <healthcheck>. `rise` and `fall` take the place of the default damping."""
     kind = next(kind for kind in CHECK_KINDS if element.get(kind) is not None)
     times = {f"{name}_s": parse_duration_s(element.get(name) or "") for name in CHECK_TIMES}
+    rise, fall = (read_integer(element.get(name) or "") for name in CHECK_COUNTS)
+    if (rise or fall) and times["damping_s"] is None:
+        times["damping_s"] = 0
     return NodeCheck(
         attribute=(element.get("attribute") or "").strip(BLANKS),
         kind=kind,
         target=(element.get(kind) or "").strip(BLANKS),
+        rise=rise,
+        fall=fall,
         **{name: seconds for name, seconds in times.items() if seconds is not None},
     )
 

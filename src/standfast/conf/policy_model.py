@@ -122,3 +122,5 @@ class NodeCheck(Struct, frozen=True, kw_only=True, gc=False):
     interval_s: int = 2
     timeout_s: int = 2
     damping_s: int = 5
+    rise: int | None = None  # how many consecutive results raise the value; None is like 1
+    fall: int | None = None  # likewise to lower it

@@ -264,3 +264,20 @@ def test_editor_keeps_the_text_after_an_error_and_merges_concurrent_changes(clus
     edit("", "", 0, f"--yes --resume {error.split()[-1]}")
     assert all(part in first.conf.read_text() for part in ('token="9000"', 'passwd="new"', 'version="6"'))
     assert "canary" not in seen.read_text()
+
+
+def test_health_check_runs_on_all_nodes_before_it_is_activated(cluster: Rig) -> None:
+    node, marker = cluster.nodes[0], cluster.folder / "healthy"
+    names = ", ".join(member.name for member in cluster.nodes)
+    add = f"node healthcheck add up 'script=test -e {marker}' interval=1 fall=2 --service web"
+    refused = start(node, add)
+    out, err = refused.communicate("")
+    assert f"up fails on {names}: the script exited with status 1" in out
+    assert (refused.returncode, "to interrupt service:web without confirmation" in err) == (1, True)
+    assert "up fails on" in run(node, f"{add} --keep-running --wait")
+    marker.touch()
+    assert f"up passes on {names}" in run(node, "node healthcheck set up timeout=20")
+    assert "Health checks" not in run(node, "node healthcheck set up rise=2")
+    run(node, "node healthcheck remove up --wait")
+    assert '"up"' not in node.conf.read_text()
+    assert any(member.runs("web") for member in cluster.nodes)

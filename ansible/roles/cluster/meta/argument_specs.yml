@@ -15,6 +15,7 @@ argument_specs:
       # These are raw because a type error here could quote a password.
       standfast_fence_devices: {type: raw, description: A list of all fence devices.}
       standfast_services: {type: raw, description: A list of all services.}
+      standfast_health_checks: {type: raw, description: A list of all health checks.}
       standfast_allow_interruption: {type: bool, default: false, description: Apply changes that interrupt a service.}
       standfast_force: {type: bool, default: false, description: Accept unknown agents and other likely mistakes.}
       standfast_wait: {type: bool, default: true, description: Fail unless every enabled service runs.}

@@ -8,6 +8,7 @@
     fence_devices: "{{ standfast_fence_devices if query('varnames', '^standfast_fence_devices$') else omit }}"
     domains: "{{ standfast_domains if query('varnames', '^standfast_domains$') else omit }}"
     services: "{{ standfast_services if query('varnames', '^standfast_services$') else omit }}"
+    health_checks: "{{ standfast_health_checks if query('varnames', '^standfast_health_checks$') else omit }}"
     allow_interruption: "{{ standfast_allow_interruption }}"
     force: "{{ standfast_force }}"
     wait: "{{ standfast_wait }}"

@@ -14,12 +14,14 @@ from standfast.conf.edit import (
     domain_edits,
     fence_edits,
     link_edits,
+    node_settings,
     service_edits,
 )
 from standfast.conf.edit import named_edits as named
 from standfast.conf.edit.definition import (
     Definition,
     FenceDevice,
+    HealthCheck,
     Service,
     Values,
     decode_definition,
@@ -39,8 +41,8 @@ from standfast.this_machine.conf_file import read_file
     "standfast config declare",
     Argument("<definition>", "A JSON file, or - for standard input"),
     *EDIT_OPTIONS,
-    description="The keys are settings, links, fence_devices, domains and services; see docs/operate/automation.md. "
-    "Each list replaces all existing items of its kind. Omitted keys change nothing.",
+    description="The keys are settings, links, fence_devices, domains, services and health_checks; "
+    "see docs/operate/automation.md. Each list replaces all existing items of its kind. Omitted keys change nothing.",
 )
 def _declare_config(args: Invocation, *_: object) -> int:
     definition = _read_definition(args)
@@ -52,8 +54,11 @@ def _declare_config(args: Invocation, *_: object) -> int:
             conf = _replace_links(args, conf, definition.links)
         if definition.fence_devices is not None:
             conf = _replace_fence_devices(args, conf, definition.fence_devices)
+        if definition.health_checks is not None:
+            conf = _replace_health_checks(args, conf, definition.health_checks)
         if definition.services is not None:
             conf = _replace_services(args, conf, definition)
+        conf = _attach_health_checks(conf, definition)
         return original if _normalize_element(conf.root) == _normalize_element(original.root) else conf
 
     return change_config(args, edit, services=None, refused_codes=MISTAKE_CODES)
@@ -75,6 +80,8 @@ def _normalize_element(element: Element) -> object:
     children = list(element.elements())
     if element.name == "clusternode":
         children.sort(key=lambda child: child.name)
+    elif element.name == "rm":
+        children.sort(key=lambda child: child.name == "healthchecks")
     return element.name, dict(element.attributes), [_normalize_element(child) for child in children]
 
 
@@ -110,6 +117,32 @@ def _replace_fence_devices(args: Invocation, conf: Document, devices: Sequence[F
             method=device.method,
         )
         conf = fence_edits.add_fence_device(conf, resolve_fence_agent(args, spec, device.agent))
+    return conf
+
+
+def _replace_health_checks(args: Invocation, conf: Document, checks: Sequence[HealthCheck]) -> Document:
+    declared = {check.name for check in checks}
+    for existing in node_settings.list_health_checks(conf):
+        if (name := existing.element.get("attribute") or "") not in declared:
+            conf = node_settings.remove_health_check(conf, name)
+    conf = _delete_all(conf, "rm", "healthchecks", "healthcheck")
+    for check in checks:
+        conf = node_settings.add_health_check(conf, check.name, _parse_values(args, check.settings))
+    return conf
+
+
+def _attach_health_checks(conf: Document, definition: Definition) -> Document:
+    """Give each check exactly its `services`, apart from the constraints that the declared services have themselves."""
+    for check in definition.health_checks or ():
+        if check.services is None:
+            continue
+        kind: node_settings.CheckConstraint = "prefer" if check.keep_running else "require"
+        if definition.services is None:
+            conf = node_settings.detach_health_check(
+                conf, check.name, ((name, kind) for name in check.services)
+            )
+        for name in check.services:
+            conf = node_settings.attach_health_check(conf, check.name, name, kind)
     return conf
 
 

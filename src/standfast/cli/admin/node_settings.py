@@ -28,7 +28,9 @@ and attribute.NAME, a static node attribute.
 _CHECK_HELP = """\
 Every node runs the check, and sets its own attribute to the result. Give one test: \
 ping="HOST..." counts the hosts that answer; \
-link=INTERFACE and script=COMMAND yield 1 or 0. The other settings are interval (default: 2s), timeout (2s) and damping (5s).
+link=INTERFACE and script=COMMAND yield 1 or 0. The other settings are interval (default: 2s), timeout (2s), \
+and either damping (5s) or rise and fall, the number of results in a row that count as a change. \
+A new or changed test first runs once on every node, also in a dry run, and the plan shows the results.
 
 To move a service off a node that loses its gateway:
 
@@ -66,12 +68,12 @@ def _edit_check(args: Invocation) -> int:
     edit = node_settings.add_health_check if args.subcommand == "add" else node_settings.set_health_check
     if args.keep_running and not args.services:
         raise UsageError("--keep-running needs --service")
-    connect = node_settings.track_health_check if args.keep_running else node_settings.require_health_check
+    kind: node_settings.CheckConstraint = "prefer" if args.keep_running else "require"
 
     def edit_check_and_services(conf: Document) -> Document:
         conf = edit(conf, args.attribute, settings)
         for service in args.services:
-            conf = connect(conf, args.attribute, service)
+            conf = node_settings.attach_health_check(conf, args.attribute, service, kind)
         return conf
 
     return run_edit(args, edit_check_and_services)

@@ -130,6 +130,7 @@ def render_plan(file: str, found: Plan) -> Iterator[str]:
     yield from _render_section("Cannot be done while the cluster runs:", found.refusals)
     yield from _render_section("Configuration changes:", found.changes or ("only the version number",))
     yield from _render_section("Changes to corosync:", found.messaging)
+    yield from _render_section("Health checks:", found.describe_checks())
     if not found.refusals:
         steps = tuple(
             f"{number}. {_describe_service_action(each)}" for number, each in enumerate(found.services, 1)

@@ -29,6 +29,7 @@ def summarize_plan(plan: Plan, changes: Sequence[str]) -> Iterator[str]:
     sections = {
         "Refused:": list(map(shorten_names, plan.refusals)),
         "Change:": list(map(replace_unprintable, changes)) or ["only comments, layout or the version number"],
+        "Check:": plan.describe_checks(),
         "Effect:": [] if plan.refusals else list(_list_effects(plan)),
         "Warning:": list(_list_warnings(plan)),
         "Note:": list(map(shorten_names, (*plan.messaging, *decisions, *plan.needs))),

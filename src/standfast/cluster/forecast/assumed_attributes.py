@@ -10,6 +10,7 @@ from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.services.clones.promotion_score import index_score_attributes
 from standfast.wire.attributes import AttributeKind, NodeAttribute
+from standfast.wire.control.check_trial import CheckResult
 from standfast.wire.protocol_versions import RENAMED_RECORDS_SINCE
 
 
@@ -24,13 +25,37 @@ def list_assumed_attributes(config: Cluster, known: Iterable[NodeAttribute]) -> 
         yield from (NodeAttribute(node.name, name, str(value)) for node in config.nodes)
 
 
-def assume_new_attributes(state: ClusterState, new: Cluster) -> ClusterState:
-    """Return the state with assumed values for the health checks and primaries that a configuration adds."""
+def assume_new_attributes(state: ClusterState, new: Cluster, trial: Iterable[CheckResult]) -> ClusterState:
+    """Return the state with values for the health checks and primaries that a configuration adds.
+
+    A check has the result of its `trial`, and is assumed to pass on a node without one.
+    """
     existing = {one.name for one in list_assumed_attributes(state.config, ())}
     unassumed = existing.union(_list_scores_without_candidate(state, new))
     for attribute in list_assumed_attributes(new, list_attributes(state)):
         if attribute.name not in unassumed:
             state = write_attribute(state, attribute)
+    return _write_results(state, (result for result in trial if result.attribute not in existing))
+
+
+def update_check_results(state: ClusterState, old: Cluster, trial: Iterable[CheckResult]) -> ClusterState:
+    """Return the state once the checks have followed a change from `old`. Return the same object if no value changes.
+
+    A changed check has the result of its `trial`, and a removed one has none.
+    """
+    removed = {check.attribute for check in old.rm.checks} - {
+        check.attribute for check in state.config.rm.checks
+    }
+    for attribute in state.attributes if removed else ():
+        if attribute.name in removed:
+            state = write_attribute(state, NodeAttribute(attribute.node, attribute.name, None))
+    return _write_results(state, trial)
+
+
+def _write_results(state: ClusterState, results: Iterable[CheckResult]) -> ClusterState:
+    for result in results:
+        if result.value is not None:
+            state = write_attribute(state, NodeAttribute(result.node, result.attribute, str(result.value)))
     return state
 
 

@@ -8,7 +8,7 @@ from msgspec import Struct
 from standfast.cluster.attributes.facts import write_attribute
 from standfast.cluster.config.plan_staleness import compute_plan_fingerprint
 from standfast.cluster.fencing.service_release import index_stranded_services
-from standfast.cluster.forecast.assumed_attributes import assume_new_attributes
+from standfast.cluster.forecast.assumed_attributes import assume_new_attributes, update_check_results
 from standfast.cluster.forecast.dry_run import DryRunCluster
 from standfast.cluster.forecast.planned_actions import PlannedAction, Trees
 from standfast.cluster.impairment import find_epoch_obstacle
@@ -16,6 +16,7 @@ from standfast.cluster.state import ClusterState, ConfigRequest, OperatorRequest
 from standfast.ids import ServiceName
 from standfast.services.state.record import ServiceRecord
 from standfast.wire.attributes import NodeAttribute
+from standfast.wire.control.check_trial import CheckResult
 from standfast.wire.operations import RESULTS, Code
 
 
@@ -41,23 +42,27 @@ def forecast_request(
     unloadable: Collection[ServiceName] = (),
     *,
     along_with: Iterable[OperatorRequest] = (),
+    checks: Collection[CheckResult] = (),
 ) -> RequestForecast:
     """Predict how the cluster would carry out a request, and those submitted `along_with` it.
 
     `old` and `new` are the resource trees of the active and, if there is one, the proposed configuration. `unloadable`
     services lack an agent in the proposed configuration.
+
+    `checks` are the results of a trial of its new and changed health checks.
     """
     first = DryRunCluster(state, assumes_scores=True)
     first.run()
-    start = (
-        assume_new_attributes(first.state, request.cluster)
-        if isinstance(request, ConfigRequest)
-        else first.state
-    )
+    start = first.state
+    if isinstance(request, ConfigRequest):
+        start = assume_new_attributes(start, request.cluster, checks)
     dry_run = DryRunCluster(start, first.works, old=old, new=new, unloadable=unloadable, assumes_scores=True)
     for one in (request, *along_with):
         dry_run.submit_request(one)
     dry_run.run()
+    if (updated := update_check_results(dry_run.state, state.config, checks)) is not dry_run.state:
+        dry_run.state = updated
+        dry_run.run()
     outcome = next((o for o in dry_run.state.outcomes if o.request == request.id), None)
     obstacle = str(find_epoch_obstacle(state) or "a member is not responding; see: standfast status")
     if outcome is not None:

@@ -62,6 +62,7 @@ from standfast.wire.protocol_versions import (
     POWER_PROBE_SINCE,
     REPLICATION_CHECK_SINCE,
     REQUIRES_QUORUM_SINCE,
+    RISE_FALL_SINCE,
     STALL_TOLERANCE_SINCE,
     STORAGE_SINCE,
     STORE_SINCE,
@@ -162,6 +163,8 @@ def _list_config_features(config: Cluster) -> Iterator[Requirement]:
         yield Requirement(COPY_PURPOSES_SINCE, "cluster.conf sets nosync or noread")
     if config.messaging.totem.stall_tolerance_ms:
         yield Requirement(STALL_TOLERANCE_SINCE, "cluster.conf sets stall_tolerance")
+    if any(check.rise or check.fall for check in config.rm.checks):
+        yield Requirement(RISE_FALL_SINCE, "cluster.conf sets rise or fall for a health check")
     if config.iscsi_imports:
         yield Requirement(STORAGE_SINCE, "cluster.conf imports iSCSI disks")
     if config.storage:

@@ -210,6 +210,10 @@ FIELDS_SINCE: dict[str, int] = {
     "Hello.serves_alone": 6,
     "ReplicationRecord.is_provisional": 7,
     "Member.stuck_stops": 7,
+    "NodeCheck.rise": 7,
+    "NodeCheck.fall": 7,
+    "check-proposed-services.checks": 7,
+    "readiness.check_results": 7,
 }
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 
@@ -362,6 +366,8 @@ KINDS_SINCE: dict[str, int] = {
     "DiskImage": 6,
     "RollbackPoint": 6,
     "StuckStopsReported": 7,
+    "ProposedCheck": 7,
+    "CheckResult": 7,
 }
 """The version that added a record type, an enumeration or one of its values ("ServiceState.paused").
 

@@ -11,6 +11,7 @@ from standfast.conf.checks.grammar_checks import check_flag, report_setting
 from standfast.conf.messaging_build import list_node_elements
 from standfast.conf.policy_build import (
     ALL,
+    CHECK_COUNTS,
     CHECK_KINDS,
     CHECK_TIMES,
     VALUE_TESTS,
@@ -34,6 +35,7 @@ from standfast.conf.syntax.service_elements import (
 from standfast.conf.syntax.values import parse_duration_s, read_flag, read_integer
 
 CHECK_TIME_S_MAX = 3600
+CHECK_COUNT_MAX = 1000
 _HOMES = {
     **dict.fromkeys(RULE_ELEMENTS, "a top-level <service> or <vm>"),
     CLONE: "<rm>, around a <service>",
@@ -165,6 +167,8 @@ def _check_health_checks(section: Element) -> Iterator[Finding]:
             least = int(name != "damping")
             if name in CHECK_TIMES and parse_duration_s(text) not in range(least, CHECK_TIME_S_MAX + 1):
                 yield _report_value(check, name, f"{least} to {CHECK_TIME_S_MAX} seconds")
+            elif name in CHECK_COUNTS and read_integer(text) not in range(1, CHECK_COUNT_MAX + 1):
+                yield _report_value(check, name, f"a number of results from 1 to {CHECK_COUNT_MAX}")
 
 
 def _check_clone(element: Element, node_count: int) -> Iterator[Finding]:

@@ -54,6 +54,19 @@ class Service(Struct, frozen=True, forbid_unknown_fields=True):
     constraints: tuple[Constraint, ...] = ()
 
 
+class HealthCheck(Struct, frozen=True, forbid_unknown_fields=True):
+    """The arguments of `node healthcheck add`. Without `services`, the constraints on the check stay as they are."""
+
+    name: str
+    settings: Values = {}
+    services: tuple[str, ...] | None = None
+    keep_running: bool = False
+
+    def __post_init__(self) -> None:
+        if self.keep_running and self.services is None:
+            raise ValueError("keep_running needs services")
+
+
 class Definition(Struct, frozen=True, forbid_unknown_fields=True):
     """The desired configuration. None leaves the existing items of that kind unchanged."""
 
@@ -62,11 +75,12 @@ class Definition(Struct, frozen=True, forbid_unknown_fields=True):
     fence_devices: tuple[FenceDevice, ...] | None = None
     domains: tuple[Domain, ...] = ()
     services: tuple[Service, ...] | None = None
+    health_checks: tuple[HealthCheck, ...] | None = None
 
     def __post_init__(self) -> None:
         if self.domains and self.services is None:
             raise ValueError("domains can only be declared together with services")
-        for items in (self.fence_devices or (), self.domains, self.services or ()):
+        for items in (self.fence_devices or (), self.domains, self.services or (), self.health_checks or ()):
             seen = set()
             for item in items:
                 if item.name in seen:

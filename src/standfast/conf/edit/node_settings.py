@@ -1,5 +1,8 @@
 """Changes the settings of a node, and the health checks that every node runs."""
 
+from collections.abc import Iterable
+from typing import Literal, get_args
+
 from standfast.conf.edit import named_edits as named
 from standfast.conf.edit.constraint_edits import ConstraintSpec, add_constraint
 from standfast.conf.edit.element_edits import remove_element
@@ -11,6 +14,9 @@ from standfast.conf.edit.service_edits import list_services, require_service
 from standfast.conf.policy_build import CHECK_KINDS
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.grammar import SHAPES
+
+CheckConstraint = Literal["require", "prefer"]
+"""If a check fails on all nodes, a service that requires it stops, and one that prefers it keeps running."""
 
 _NODE_KEYS = tuple(SHAPES["clusternodes/clusternode"].attributes)
 _CHECKS = ("rm", "healthchecks", "healthcheck")
@@ -59,24 +65,30 @@ def set_health_check(document: Document, attribute: str, settings: Settings) -> 
     return named.update_element(document, check.place, {**replaced, **settings})
 
 
-def require_health_check(document: Document, attribute: str, service: str) -> Document:
-    """Let a service run only on the nodes that pass a check."""
-    return add_constraint(document, ConstraintSpec(service, "require", settings=_build_test(attribute)))
+def attach_health_check(document: Document, attribute: str, service: str, kind: CheckConstraint) -> Document:
+    """Keep a service on the nodes that pass a check. A preference replaces a requirement, which would override it."""
+    document = add_constraint(document, ConstraintSpec(service, kind, settings=_build_test(attribute)))
+    if kind == "require":
+        return document
+    return _remove_tests(document, _locate_service(document, service), "require", attribute)
 
 
-def track_health_check(document: Document, attribute: str, service: str) -> Document:
-    """Keep a service on a node that passes a check, as long as there is one. This replaces `require_health_check`."""
-    document = add_constraint(document, ConstraintSpec(service, "prefer", settings=_build_test(attribute)))
-    place = require_service(document, service.removeprefix("primary:")).place
-    return _remove_tests(document, place, "require", attribute)
+def detach_health_check(
+    document: Document, attribute: str, kept: Iterable[tuple[str, CheckConstraint]] = ()
+) -> Document:
+    """Remove the constraints that `attach_health_check` has added, except for these services and kinds."""
+    kept_places = {(_locate_service(document, service), kind) for service, kind in kept}
+    for service in list_services(document).values():
+        for kind in get_args(CheckConstraint):
+            if (service.place, kind) not in kept_places:
+                document = _remove_tests(document, service.place, kind, attribute)
+    return document
 
 
 def remove_health_check(document: Document, attribute: str) -> Document:
-    """Remove a check, and the constraints that `require_health_check` and `track_health_check` have added for it."""
+    """Remove a check, and the constraints that `attach_health_check` has added for it."""
     named.require_named(list_health_checks(document), "health check", attribute)
-    for service in list_services(document).values():
-        for kind in ("require", "prefer"):
-            document = _remove_tests(document, service.place, kind, attribute)
+    document = detach_health_check(document, attribute)
     return remove_nested(
         document, "", (*map(Step, _CHECKS[:-1]), Step(_CHECKS[-1], {"attribute": attribute}))
     )
@@ -89,6 +101,10 @@ def list_attribute_users(document: Document, attribute: str) -> list[str]:
         for name, service in list_services(document).items()
         if attribute in map(get_display_name, service.element.elements("require", "prefer"))
     ]
+
+
+def _locate_service(document: Document, service: str) -> str:
+    return require_service(document, service.removeprefix("primary:")).place
 
 
 def _build_test(attribute: str) -> dict[str, str]:

@@ -353,7 +353,9 @@ SHAPES = {
     "rm/resources": ElementSchema(once=True),
     "rm/healthchecks": ElementSchema(once=True),
     "healthchecks/healthcheck": ElementSchema(
-        dict.fromkeys(("attribute", "ping", "link", "script", "interval", "timeout", "damping"), OWN)
+        dict.fromkeys(
+            ("attribute", "ping", "link", "script", "interval", "timeout", "damping", "rise", "fall"), OWN
+        )
     ),
     "rm/clone": ElementSchema(
         {

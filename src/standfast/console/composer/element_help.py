@@ -47,7 +47,12 @@ POLICY_ELEMENTS = {
             "script": ("A command; the result is 1 if it succeeds, otherwise 0", ""),
             "interval": ("The time between tests, in seconds", "2"),
             "timeout": ("The time limit of a test, in seconds", "2"),
-            "damping": ("The delay before a changed result affects placement, in seconds", "5"),
+            "damping": (
+                "The delay before a changed result affects placement, in seconds",
+                "5, or 0 with rise or fall",
+            ),
+            "rise": ("How many tests in a row must pass before the check counts as passed", "1"),
+            "fall": ("How many tests in a row must fail before the check counts as failed", "1"),
         },
     ),
     "rm/clone": ElementDescription(

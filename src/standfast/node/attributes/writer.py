@@ -15,6 +15,7 @@ from standfast.cluster.replication.feature_level import Requirement, describe_un
 from standfast.cluster.replication.replica import get_coordinator
 from standfast.cluster.store.store_replication import is_store_durable
 from standfast.conf.syntax.attribute_syntax import describe_invalid_attribute
+from standfast.conf.syntax.values import read_integer
 from standfast.errors import RefusedError
 from standfast.node.files.attribute_file import SavedAttributes, read_saved_attributes, save_attributes
 from standfast.node.files.node_paths import NodePaths
@@ -63,6 +64,11 @@ class AttributeWriter:
         """Return all attributes, including this node's writes that are not replicated."""
         node = self._dispatcher.participant
         return list_local_attributes(node.attribute_queue, node.session, self._local.values())
+
+    def read_own_number(self, name: str) -> int | None:
+        """Return this node's transient attribute of that name, if it is a whole number."""
+        own = filter(self._is_own_transient, self.list_attributes())
+        return read_integer(next((attribute.value or "" for attribute in own if attribute.name == name), ""))
 
     def describe_obstacle(self) -> str:
         """Return why no write can be replicated now, or "" if one can."""

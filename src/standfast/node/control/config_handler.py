@@ -42,6 +42,7 @@ from standfast.node.event_loop_yielding import run_in_thread_if_large_input
 from standfast.node.files.boot_server_copy import BootServerConfigSync
 from standfast.resources.resource import ServiceTrees
 from standfast.wire.control import config
+from standfast.wire.control.check_trial import CheckResult
 from standfast.wire.control.protocol import Answer, Failure, Progress
 from standfast.wire.operations import Code
 from standfast.wire.protocol_versions import FULL_STOP_SINCE, HEALTH_SINCE, PACKED_SINCE
@@ -246,6 +247,7 @@ class ConfigHandler:
         cluster = await self._load_newer_config(document, reply)
         if cluster is None:
             return
+        checks = await self._try_health_checks(cluster)  # first, so that the plan has the latest state
         node = self._get_participant()
         state = node.session.state
         if state is None or not compute_permission(node).may_act:
@@ -265,12 +267,25 @@ class ConfigHandler:
             nodeid=self._me,
             on_corosync=self._reloader is not None,
             restores=restores,
+            checks=checks,
         )
         objection = self._check_live_update(cluster)
         if objection is not None:
             overtaken = plan.overtaken or objection.reason == "not-newer"
             plan = replace(plan, services=(), untouched=(), refusals=objection.findings, overtaken=overtaken)
         reply(await self._readiness.add_obstacles(plan, state, cluster, is_rollback=bool(restores)))
+
+    async def _try_health_checks(self, cluster: Cluster) -> tuple[CheckResult, ...]:
+        """Run the new and changed health checks of a configuration, unless it cannot be activated anyway."""
+        node = self._get_participant()
+        state = node.session.state
+        if (
+            state is None
+            or not compute_permission(node).may_act
+            or self._check_live_update(cluster) is not None
+        ):
+            return ()
+        return await self._readiness.try_health_checks(state, cluster)
 
     async def _reply_with_changes(self, document: str, reply: ReplyCallback) -> None:
         cluster = await self._load_newer_config(document, reply)

@@ -24,6 +24,7 @@ from standfast.resources.order import stop_order
 from standfast.resources.resource import Finding, ServiceTrees, describe_missing_resources
 from standfast.resources.stop_rule_text import describe_stop_timeouts
 from standfast.services.state.on_fail import is_fenced_on_failed_stop
+from standfast.wire.control.check_trial import CheckResult
 from standfast.wire.control.config_plan import Plan, ServicePlan
 from standfast.wire.gfs2_journals import list_journal_warnings
 from standfast.wire.health import Check
@@ -43,13 +44,22 @@ def plan_config_update(
     nodeid: NodeId,
     on_corosync: bool,
     restores: int = 0,
+    checks: tuple[CheckResult, ...] = (),
 ) -> Plan:
-    """Return the plan for `document`, parsed as `cluster`. `build_forest` builds the resource trees. May be slow."""
+    """Return the plan for `document`, parsed as `cluster`. May be slow.
+
+    `build_forest` builds the resource trees. `checks` are the results of the new and changed health checks.
+    """
     request = ConfigRequest(id="plan", asked_by=nodeid, document=document, cluster=cluster, restores=restores)
     old, new = (_expand_clones(build_forest(one), one) for one in (state.config, cluster))
     unloadable = {tree.service: describe_missing_resources(tree) for tree in new.trees if tree.missing}
     forecast = forecast_request(
-        state, request, _index_trees(old), _build_trees_for_owner_release(state, new), unloadable
+        state,
+        request,
+        _index_trees(old),
+        _build_trees_for_owner_release(state, new),
+        unloadable,
+        checks=checks,
     )
     plan = build_config_plan(state, forecast, version=cluster.config_version)
     before, after = parse_or_report(state.document.encode()), parse_or_report(document.encode())
@@ -84,7 +94,13 @@ def plan_config_update(
     )
     overtaken = bool(forecast.obstacle) and forecast.after.config.config_version >= cluster.config_version
     return replace(
-        plan, changes=lines, messaging=messaging, needs=needs, services=services, overtaken=overtaken
+        plan,
+        changes=lines,
+        messaging=messaging,
+        needs=needs,
+        services=services,
+        overtaken=overtaken,
+        checks=checks,
     )
 
 

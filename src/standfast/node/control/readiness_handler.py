@@ -19,6 +19,7 @@ from standfast.node.services.readiness_inputs import ServiceNeeds
 from standfast.resources.pointer import ACCESS_PARAMETERS
 from standfast.services.scheduler.placement import make_constraints
 from standfast.services.state.restart_needed import resolve_definitions
+from standfast.wire.control.check_trial import CheckResult, ProposedCheck
 from standfast.wire.control.config_plan import Plan, StartObstacle
 from standfast.wire.control.protocol import Answer, Failure
 from standfast.wire.control.readiness import (
@@ -27,14 +28,14 @@ from standfast.wire.control.readiness import (
     ReadinessAnswer,
     ReadinessQuestion,
 )
-from standfast.wire.protocol_versions import READINESS_SINCE
+from standfast.wire.protocol_versions import CHECK_TRIAL_SINCE, READINESS_SINCE
 from standfast.wire.readiness import Readiness
 
 PROPOSED_SERVICES_MAX = 100  # in one plan, running services first; no more could be checked in its time
 
 
 class ReadinessHandler:
-    """Serves CheckReadiness, and adds to a plan the starts that would fail."""
+    """Serves CheckReadiness, and finds for a plan the starts and the health checks that would fail."""
 
     def __init__(
         self,
@@ -60,6 +61,25 @@ class ReadinessHandler:
             reply(Failure(code="upgrade-needed", text=text))
         else:
             self._tasks.create_task(run_handler(self._check_all_nodes(state, call, reply), reply))
+
+    async def try_health_checks(self, state: ClusterState, new: Cluster) -> tuple[CheckResult, ...]:
+        """Run the health checks that `new` adds or changes on all nodes, and return a result for each check and node."""
+        known = _list_check_tests(state.config)
+        if not (checks := tuple(check for check in _list_check_tests(new) if check not in known)):
+            return ()
+        nodes, question = _list_active_nodes(state), CheckProposedServices(services=(), checks=checks)
+        answers = await asyncio.gather(*(self._ask_node(node, question) for node in nodes))
+        results = {
+            (result.attribute, result.node): result for answer in answers for result in answer.check_results
+        }
+        return tuple(
+            results.get((check.attribute, node.name))
+            or CheckResult(
+                attribute=check.attribute, node=node.name, problem=_explain_missing_result(state, node)
+            )
+            for check in checks
+            for node in state.config.nodes
+        )
 
     async def add_obstacles(
         self, plan: Plan, state: ClusterState, new: Cluster, *, is_rollback: bool
@@ -139,6 +159,22 @@ class ReadinessHandler:
         answer = await answers.get()
         assert isinstance(answer, ReadinessAnswer)
         return answer
+
+
+def _list_check_tests(config: Cluster) -> list[ProposedCheck]:
+    return [
+        ProposedCheck(
+            attribute=check.attribute, kind=check.kind, target=check.target, timeout_s=check.timeout_s
+        )
+        for check in config.rm.checks
+    ]
+
+
+def _explain_missing_result(state: ClusterState, node: ClusterNode) -> str:
+    member = state.member(node.nodeid)
+    if member is None or member.status is not MemberStatus.ONLINE:
+        return "the node is offline"
+    return "a member is not upgraded yet" if state.protocol < CHECK_TRIAL_SINCE else "the node did not answer"
 
 
 def _list_new_pointers(old: Cluster, new: Cluster) -> set[tuple[ServiceName, str]]:

@@ -15,6 +15,7 @@ from standfast.linux.file_replacement import replace_symlink
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.attributes import pacemaker_commands as commands
 from standfast.node.attributes.ban_expiry import BanExpiry
+from standfast.node.attributes.check_run import CheckExecutor
 from standfast.node.attributes.health_checks import HealthCheckRunner
 from standfast.node.attributes.pacemaker_commands import META_PREFIX, CommandError
 from standfast.node.attributes.writer import AttributeWriter
@@ -58,8 +59,8 @@ class AttributeSubsystem(Subsystem):
         self._ban_expiry = BanExpiry(self._writer, runtime.get_participant)
         self._checks = HealthCheckRunner(
             runtime.setup.me.name,
-            executor,
-            build_helper_environment(runtime.setup),
+            CheckExecutor(executor, build_helper_environment(runtime.setup)),
+            read_value=self._writer.read_own_number,
             submit=self._writer.submit,
             record_event=runtime.record_event,
             tasks=runtime.tasks,

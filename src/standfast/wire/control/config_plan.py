@@ -2,6 +2,8 @@
 
 from msgspec import Struct
 
+from standfast.wire.control.check_trial import CheckResult, describe_check_results
+
 ROLLING_ORDER = "one copy at a time"  # the `order` of a copy that changes only while the others run
 
 IN_TRANSITION = "is already being started, stopped or changed; the plan assumes that this succeeds"
@@ -78,7 +80,8 @@ class Plan(Struct, frozen=True, tag="plan", kw_only=True):
     without secrets, and `messaging` their effects on corosync. `refusals` explains why the file cannot be
     applied live, and `needs` lists manual steps. `dependents` keep running while a dependency is interrupted;
     `untouched` lists the other services that keep running. `overtaken` is true if the file is refused because
-    another update with its version number is ahead of it; earlier releases leave it null.
+    another update with its version number is ahead of it; earlier releases leave it null. `checks` has the results of
+    the new and changed health checks, on which the predicted effects are based.
     """
 
     id: str
@@ -94,6 +97,11 @@ class Plan(Struct, frozen=True, tag="plan", kw_only=True):
     decisions: tuple[DecisionPlan, ...] = ()
     overtaken: bool | None = None
     obstacles: tuple[StartObstacle, ...] = ()
+    checks: tuple[CheckResult, ...] = ()
+
+    def describe_checks(self) -> list[str]:
+        """Return lines that say where each new or changed health check passes and fails."""
+        return list(describe_check_results(self.checks))
 
     def describe_obstacles(self) -> list[str]:
         """Return a line for each start that would fail."""

@@ -3,6 +3,7 @@
 from msgspec import Struct
 
 from standfast.ids import ServiceName
+from standfast.wire.control.check_trial import TRIAL_S_MAX, CheckResult, ProposedCheck
 from standfast.wire.readiness import Readiness, ServiceResult, ServiceToCheck
 
 CHECK_S_MAX = 30.0  # for the checker of one node, on an operator's request or before an operation acts
@@ -77,15 +78,18 @@ class CheckReadiness(Struct, frozen=True, tag="check-readiness", kw_only=True):
 
 
 class CheckProposedServices(Struct, frozen=True, tag="check-proposed-services", kw_only=True):
-    """Ask one node about the services of a configuration that is not active. The results are not replicated."""
+    """Ask one node about the services or health checks of a configuration that is not active. Nothing is replicated."""
 
     services: tuple[ServiceToCheck, ...]
     mount_points: tuple[str, ...] = ()
     has_new_pointer: bool = False  # its provider may be slow, and a rejection prevents the change
+    checks: tuple[ProposedCheck, ...] = ()  # asked without services; an earlier release ignores them
 
     @property
     def timeout_s(self) -> float:
-        """How long the node may take."""
+        """How long the node may take. A ping needs its timeout twice if the name of its host resolves slowly."""
+        if self.checks:
+            return PLAN_CHECK_S_MAX + 2 * min(max(check.timeout_s for check in self.checks), TRIAL_S_MAX)
         return CHECK_S_MAX if self.has_new_pointer else PLAN_CHECK_S_MAX
 
 
@@ -94,6 +98,7 @@ class ReadinessAnswer(Struct, frozen=True, tag="readiness", kw_only=True):
 
     not_ready: tuple[ServiceResult, ...] = ()
     silent_nodes: tuple[str, ...] = ()
+    check_results: tuple[CheckResult, ...] = ()
 
 
 ReadinessQuestion = CheckReadiness | CheckProposedServices

@@ -22,11 +22,18 @@ WEB = {
     "constraints": [{"kind": "prefer", "targets": [B]}, {"kind": "after", "targets": ["db"]}],
 }
 DB = {"name": "db", "settings": {"copies": 2}, "resources": [{"agent": "systemd"}]}
+CHECK = {
+    "name": "proxy",
+    "settings": {"script": "true", "fall": 3},
+    "services": ["web"],
+    "keep_running": True,
+}
 FULL = {
     "settings": {"token": 5000},
     "links": [{A: "127.0.1.1", B: "127.0.1.2", C: "127.0.1.3", "knet_link_priority": 5}],
     "fence_devices": [{"name": "person", "agent": "fence_manual"}],
     "services": [WEB, DB],
+    "health_checks": [CHECK],
 }
 
 
@@ -53,7 +60,22 @@ def test_lists_replace_their_items_and_leave_the_rest(tmp_path: Path) -> None:
     assert tuple(one for one in (*kept, *removed) if one in file.read_text()) == kept
 
 
-@pytest.mark.parametrize("steps", [[FULL], [["services", "fence_devices"], ["links"]]])
+def test_health_checks_replace_the_earlier_ones_together_with_their_constraints(tmp_path: Path) -> None:
+    file = create_file(tmp_path)
+    declare(file, FULL)
+    assert '<prefer attribute="proxy" min="1"/>' in file.read_text()
+    declare(file, {"health_checks": [{"name": "proxy", "settings": {"link": "lo"}}]})
+    assert [text in file.read_text() for text in ("<prefer ", "fall=", 'link="lo"')] == [True, False, True]
+    declare(file, {"health_checks": [{**CHECK, "keep_running": False}]})
+    assert [text in file.read_text() for text in ("<prefer ", "<require ")] == [False, True]
+    declare(file, {"health_checks": []})
+    assert "proxy" not in file.read_text()
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [[FULL], [["services", "fence_devices"], ["links"]], [["services", "health_checks"], ["health_checks"]]],
+)
 def test_repeating_a_definition_changes_nothing(tmp_path: Path, steps) -> None:
     file = create_file(tmp_path)
     definitions = [{key: FULL[key] for key in keys} for keys in steps]
@@ -71,6 +93,10 @@ def test_repeating_a_definition_changes_nothing(tmp_path: Path, steps) -> None:
         ({"settings": {"token@/etc/hostname": 1}}, "invalid definition"),
         ({"settings": {"token": 1.5}}, "float"),
         ({"services": [DB, DB]}, "declared twice"),
+        ({"health_checks": [CHECK]}, '"web"'),
+        ({"health_checks": [CHECK, CHECK]}, "declared twice"),
+        ({"health_checks": [{"name": "up", "keep_running": True}]}, "keep_running needs services"),
+        ({"health_checks": [{"name": "up", "settings": {"link": "lo", "rise": 0}}]}, "from 1 to 1000"),
         ({"services": [WEB]}, '"db"'),
         ({"domains": [{"name": "east", "nodes": [A]}]}, "together with services"),
         ({**FULL, "services": [{"name": "a", "resources": [{"agent": "sytemd"}]}]}, "did you mean"),

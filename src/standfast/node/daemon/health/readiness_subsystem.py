@@ -16,6 +16,8 @@ from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.instances import make_copy_name
 from standfast.conf.model import Cluster
 from standfast.ids import ServiceName
+from standfast.node.agents.executor import AgentExecutor
+from standfast.node.attributes.check_run import CheckExecutor
 from standfast.node.daemon.exit_reason import ExitReason
 from standfast.node.daemon.health.readiness_process import CheckerRunner
 from standfast.node.daemon.runtime import DaemonRuntime
@@ -91,12 +93,13 @@ class _Checked(Struct, frozen=True):
 class ReadinessSubsystem(Subsystem):
     """The readiness checks of one daemon. No start or stop waits for them, except a failback to a joining node."""
 
-    def __init__(self, runtime: DaemonRuntime, services: ServiceSubsystem) -> None:
+    def __init__(self, runtime: DaemonRuntime, services: ServiceSubsystem, executor: AgentExecutor) -> None:
         self.on_change: Callable[[], None] = lambda: None
         self._runtime = runtime
         self._me = runtime.setup.me
         self._services = services
         self._checker = CheckerRunner(build_helper_environment(runtime.setup))
+        self._check_executor = CheckExecutor(executor, build_helper_environment(runtime.setup))
         self._changed = asyncio.Event()
         self._seen: ClusterState | None = None
         self._was_in_maintenance = False
@@ -152,6 +155,10 @@ class ReadinessSubsystem(Subsystem):
         """Run a requested check. Changed results enter the log before the answer does."""
         if self._get_state() is None:
             return ReadinessAnswer(silent_nodes=(self._me.name,))
+        if isinstance(question, CheckProposedServices) and question.checks:
+            return ReadinessAnswer(
+                check_results=await self._check_executor.try_checks(question.checks, self._me.name)
+            )
         if isinstance(question, CheckProposedServices):
             programs = self._runtime.setup.agents.programs
             services = [localize_agents(one, programs) for one in question.services]
