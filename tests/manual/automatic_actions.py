@@ -136,10 +136,10 @@ def _list_moves() -> Iterator[Row]:
     yield "A preferred node returns, or a ban ends", "move the service", "at once", "failback_delay"
     check = NodeCheck(attribute="", kind="", target="")
     yield (
-        "A health check breaks a requirement (opt-in)",
+        "A health check of a service fails (opt-in)",
         "move the service",
         f"{check.damping_s} s",
-        "damping",
+        "damping fall",
     )
     yield (
         "A colocated service cannot start, or a service needs another's place",

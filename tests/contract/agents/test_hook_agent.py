@@ -37,8 +37,8 @@ def test_failures_and_missed_deadlines_are_only_reported(tmp_path: Path, server:
     )
 
     assert (started, stopped) == (0, 0)
-    assert "exited with status 3: not paused; run the command" in first
-    assert "was killed at its deadline of 1 s" in second
+    assert "exited with status 3: not paused; it is repeated until it succeeds" in first
+    assert "was killed at its deadline of 1 s; run the command yourself" in second
     assert eventually(lambda: not Path("/proc", pid.read_text().strip(), "cwd").exists())
     status, text = bench.agent("hook", "start", name="pooler", after_start="/missing")
     assert (status, "could not be run: /missing is missing" in text) == (0, True)

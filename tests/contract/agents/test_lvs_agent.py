@@ -1,11 +1,16 @@
 """The lvs agent with real checks on the loopback interface, and a stand-in for the kernel's table."""
 
+import re
+import shlex
 import socket
+import subprocess
 from pathlib import Path
 
 import pytest
 from tests.contract.agents.fork_server import ForkServer
 from tests.contract.agents.standing import Bench
+from tests.manual.pages import DOCS, read_example, read_page
+from tests.support.waiting import eventually
 
 from standfast.wire.resource_state import ResourceState, find_resource_state
 
@@ -122,3 +127,26 @@ def test_only_silence_fails_the_monitor_and_only_once(bench: Bench) -> None:
 @pytest.mark.parametrize("servers", ["there", "10.1.4.11:0", "10.1.4.11*many", "[fd00::1]:80000"])
 def test_invalid_real_server_is_refused(bench: Bench, servers: str) -> None:
     assert bench.agent("lvs", "start", servers=servers, **LVS)[0] == 2
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("zone", "is_up"), [("example.com", True), ("example.org", False)])
+def test_documented_checks_of_a_name_server_fail_if_it_refuses_queries(
+    bench: Bench, zone: str, is_up: bool
+) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as unused:
+        port = unused.getsockname()[1]
+    options = f"-k -C /dev/null --pid-file= -R -h -z -a 127.0.0.1 -p {port} --local=/{zone}/ --host-record={zone},192.0.2.1"
+    (setting,) = shlex.split(read_example("name-server-check"))
+    (script,) = re.findall(r"script='(dig [^']*)'", read_page(DOCS / "migrate/keepalived.md"))
+    with subprocess.Popen(["/usr/sbin/dnsmasq", *options.split()]) as dnsmasq:
+        try:
+            query = ["dig", "+time=1", "+tries=1", "@127.0.0.1", "-p", str(port), "example.com"]
+            eventually(lambda: subprocess.run(query, capture_output=True, check=False).returncode == 0)
+            given = {"servers": f"127.0.0.1:{port}", "check_command": setting.partition("=")[2]}
+            call(bench, "start", **given)
+            weights, _ = call(bench, "status", **given)
+            checked = subprocess.run(["sh", "-c", script.replace("dig", f"dig -p {port}")], check=False)
+        finally:
+            dnsmasq.terminate()
+    assert (weights, checked.returncode == 0) == ({given["servers"]: int(is_up)}, is_up)

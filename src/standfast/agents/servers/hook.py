@@ -1,6 +1,6 @@
 """The hook resource: commands that run when its service has started and before it stops, such as pausing a pooler.
 
-A command that fails or misses its deadline is reported, but never fails or holds up the service.
+A command that fails or misses its deadline is reported, but never fails the service, which waits only until the deadline.
 Each monitor repeats a failed `after_start`.
 """
 
@@ -21,7 +21,10 @@ from standfast.decoding import collapse_to_line
 
 DEADLINE_S = 5
 OUTPUT_BYTES_MAX = 400  # of the end of a command's output, for the log
-REMEDY = "run the command yourself if it is still needed, or change it with: standfast resource set"
+REMEDIES = {
+    "after_start": "it is repeated until it succeeds, so fix the command or its deadline with: standfast resource set",
+    "before_stop": "run the command yourself if it is still needed, or change it with: standfast resource set",
+}
 
 
 def _locate_marker(env: Mapping[str, str]) -> Path:
@@ -79,11 +82,11 @@ def _run_hook(env: Mapping[str, str], name: str) -> str:
             output.seek(max(0, output.tell() - OUTPUT_BYTES_MAX))
             text = collapse_to_line(output.read().decode(errors="replace"), OUTPUT_BYTES_MAX)
     except (OSError, ValueError, OperationError) as error:
-        return f"{hook} could not be run: {error}; {REMEDY}"
+        return f"{hook} could not be run: {error}; {REMEDIES[name]}"
     if status is None:
-        return f"{hook} was killed at its deadline of {deadline_s:g} s; {REMEDY}"
+        return f"{hook} was killed at its deadline of {deadline_s:g} s; {REMEDIES[name]}"
     output_text = f": {text.replace('; ', ', ')}" if text else ""
-    return f"{hook} exited with status {status}{output_text}; {REMEDY}" if status else ""
+    return f"{hook} exited with status {status}{output_text}; {REMEDIES[name]}" if status else ""
 
 
 def _run_command(
