@@ -27,7 +27,8 @@ from standfast.resources.delta import (
     preserve_instance_names,
     remove_resources,
 )
-from standfast.resources.resource import ResourceNode
+from standfast.resources.failure_scope import find_independent_subtrees
+from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
 from standfast.resources.walk import (
     WalkTransition,
 )
@@ -118,7 +119,8 @@ class DefinitionChange:
             return Outcome(ok=False, text=why)
         self._recovery.update_tree(root, delta.start)
         self._space_wait.update_tree(root, delta.start)
-        outcome = await self._enter_new_tree(root, delta, cancel)
+        routes = set() if stop_only else _list_routes_to_restore(old, root, delta, self._tree.started)
+        outcome = await self._enter_new_tree(root, delta, routes, cancel)
         if not outcome.ok:
             self._mark_failed_change(cancel)
         was_trimmed, self.is_trimmed = (
@@ -130,9 +132,13 @@ class DefinitionChange:
         return outcome
 
     async def _enter_new_tree(
-        self, root: ResourceNode, delta: Delta, cancel: asyncio.Future[None]
+        self, root: ResourceNode, delta: Delta, routes: set[ResourceKey], cancel: asyncio.Future[None]
     ) -> Outcome:
-        """Start and reconfigure resources. If all that start are auxiliary, one that fails stays stopped by itself."""
+        """Start and reconfigure resources. If all that start are auxiliary, one that fails stays stopped by itself.
+
+        The `routes` are started again, which does nothing to one that is still there. One whose failure must not fail
+        the service is checked at once instead, and so left to its own recovery.
+        """
         if list_auxiliary_keys(root).issuperset(delta.start):
             outcome = await self._recovery.start_optional_subtrees(
                 root, delta.start, self._tree.started, cancel
@@ -140,8 +146,11 @@ class DefinitionChange:
             if not outcome.ok:
                 return outcome
             delta = replace(delta, start=())
+        contained = {key for subtree in find_independent_subtrees(root) for key in subtree.keys & routes}
+        delta = replace(delta, start=(*delta.start, *sorted(routes - contained)))
         outcome = await self._runner.start_resources(root, begin_start_phase(root, delta, self._tree.started))
         if outcome.ok:
+            self._monitor.check_now(contained)
             self._monitor.report_stopped_parts()
         return outcome
 
@@ -171,3 +180,17 @@ class DefinitionChange:
             self._schedule_definition_retry()
         else:
             self._context.dispatch(DefinitionLoaded(self._service))
+
+
+def _list_routes_to_restore(
+    old: ResourceNode, new: ResourceNode, delta: Delta, started: tuple[ResourceKey, ...]
+) -> set[ResourceKey]:
+    """Return the started routes if the change affects an address: the kernel drops a route with the address it needs.
+
+    A started address counts too, because the change may have stopped its predecessor in an earlier step.
+    """
+    changed = {*delta.stop, *delta.start}
+    nodes = (*iter_subtree(old), *iter_subtree(new))
+    if not any(node.type.lower() == "ip" and node.key in changed for node in nodes):
+        return set()
+    return {node.key for node in iter_subtree(new) if node.type.lower() == "route" and node.key in started}
