@@ -156,11 +156,16 @@ def perform_operation(
             if operation == "start" and agent not in _WITHOUT_START_MONITOR:
                 _await_deep_monitor(agent, operations["status"], checked)
     except OperationError as error:
-        if isinstance(error, ProgramExitedError):
-            log_line(out, format_program_exit(error.ended))
-        log_line(out, f"{get_instance_name(env)}: {error}")
-        return Exit.SHORT if _is_resource_shortage(error) else error.status
+        return report_failure(env, out, error)
     return Exit.SUCCESS
+
+
+def report_failure(env: Mapping[str, str], out: TextIO, error: OperationError) -> int:
+    """Write the message of a failed operation, and return its exit code."""
+    if isinstance(error, ProgramExitedError):
+        log_line(out, format_program_exit(error.ended))
+    log_line(out, f"{get_instance_name(env)}: {error}")
+    return Exit.SHORT if _is_resource_shortage(error) else error.status
 
 
 def get_start_depth(agent: str, env: Mapping[str, str]) -> int:

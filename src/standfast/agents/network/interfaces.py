@@ -3,7 +3,8 @@
 Pure.
 """
 
-from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
+from functools import cache
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_interface
 
 from msgspec import Struct, field, json, structs
 
@@ -25,13 +26,18 @@ class InterfaceAddress(Struct, frozen=True):
     dadfailed: bool = False  # another machine on the link has this IPv6 address
     nodad: bool = False  # added without duplicate address detection
 
+    @property
+    def subnet(self) -> IPv4Network | IPv6Network:
+        """The network of the address and its prefix."""
+        return _parse_assignment(self.local, self.prefix)[1]
+
     def has(self, address: Address) -> bool:
         """Return whether this is `address`, however it is spelled."""
-        return self.family == family_of(address) and ip_address(self.local) == address
+        return self.family == family_of(address) and _parse_assignment(self.local, self.prefix)[0] == address
 
     def shares_subnet_with(self, address: Address) -> bool:
         """Return whether this is another address whose subnet contains `address`."""
-        return not self.has(address) and address in ip_interface(f"{self.local}/{self.prefix}").network
+        return not self.has(address) and address in self.subnet
 
 
 class Interface(Struct, frozen=True):
@@ -93,6 +99,12 @@ class VirtualIpConfig(Struct, frozen=True, kw_only=True):
 
 _NESTING_MAX = 8  # the kernel's limit for stacked interfaces
 _ROUTES = json.Decoder(tuple[Route, ...])
+
+
+@cache  # an agent that handles 200 addresses compares each with all the others
+def _parse_assignment(local: str, prefix: int) -> tuple[Address, IPv4Network | IPv6Network]:
+    whole = ip_interface(f"{local}/{prefix}")
+    return whole.ip, whole.network
 
 
 def family_of(address: Address) -> str:

@@ -185,7 +185,7 @@ class AgentExecutor:
             cancelled=cancelled,
             is_lost=end.is_lost and not timed_out and not cancelled,
             lacks_resources=command.program in SERVED_PROGRAMS and end.status == agent_calls.SHORT,
-            warnings=_extract_warnings(text) if command.program in SERVED_PROGRAMS else (),
+            warnings=extract_warnings(text) if command.program in SERVED_PROGRAMS else (),
             has_full_disk=command.program in SERVED_PROGRAMS and agent_calls.FULL_DISK in text.splitlines(),
             program_exit=program_exit,
         )
@@ -264,7 +264,8 @@ async def _kill(process: Process) -> None:
         await _wait_for_first(process.ended, timeout_s=SERVER_BACKLOG_S_MAX)
 
 
-def _extract_warnings(text: str) -> tuple[str, ...]:
+def extract_warnings(text: str) -> tuple[str, ...]:
+    """Return the warnings in the output of a built-in agent."""
     return tuple(
         line.removeprefix(agent_calls.WARNING)
         for line in text.splitlines()

@@ -23,15 +23,18 @@ from standfast.node.agents.installed_agents import AgentProgram
 from standfast.node.agents.output import extract_last_line, save_failure_output
 from standfast.node.files.log import FailureStreak
 from standfast.node.files.node_paths import append_own_bin_directory, build_node_paths
+from standfast.node.services.address_batch import AddressBatch
 from standfast.node.services.clone_environment import build_clone_environment
 from standfast.node.services.failed_calls import build_failed_outcome
 from standfast.node.services.gate import AgentCallGate
 from standfast.node.services.outcome import Outcome, join_outcomes
+from standfast.node.services.resource_tracker import StartedResourceTracker
 from standfast.node.services.resource_warnings import ResourceWarnings
+from standfast.node.services.shared_locks import SharedResourceLocks
 from standfast.resources import agent_call, ocf_agents
 from standfast.resources.agent import Action
 from standfast.resources.builtin import BUILTIN_AGENTS, DECLARATIONS
-from standfast.resources.never_started import StartHistory, StopErrors, has_never_started
+from standfast.resources.never_started import StartHistory, has_never_started
 from standfast.resources.resource import ResourceKey, ResourceNode, find_resource, iter_subtree
 from standfast.resources.roles import list_promotable
 from standfast.resources.walk import (
@@ -99,27 +102,6 @@ class RecordWalkEvent(Protocol):
         """Record an event. `detail` is as in `LedgerLine`."""
 
 
-class StartedResourceTracker(Protocol):
-    """Keeps track of which resources of a service are started on this node."""
-
-    initial_errors: dict[ResourceKey, StopErrors]
-
-    def record_progress(self, walk: Walk) -> None:
-        """Record the progress of a walk. Called before each agent call and at the end of the walk."""
-
-    def get_start_history(self, key: ResourceKey) -> StartHistory:
-        """Return whether a resource may have run here."""
-
-    def record_outcome(self, call: RunAgent, before: StartHistory, exit_code: int | None) -> None:
-        """Record how an agent call has ended. `before` is the resource's history before the call."""
-
-    def has_started(self, node: ResourceNode) -> bool:
-        """Return True if this service has started the resource here, or has tried to."""
-
-    def is_used_by_others(self, node: ResourceNode) -> bool:
-        """Return True if another service has started the same resource on this node."""
-
-
 class WalkContext(Struct, frozen=True, kw_only=True):
     """The context of one walk: the service, its tree, and callbacks.
 
@@ -140,6 +122,7 @@ class WalkContext(Struct, frozen=True, kw_only=True):
     change: ClonePlan | NotifyCopy | None = None  # what the agents of a clone are told
     primary: ServiceName | None = None  # the instance whose start permission a promotion needs
     order: ReplicaOrder | None = None  # for `replicate`; other actions get the order that is current
+    batch: AddressBatch | None = None  # only in the context of one call of the built-in ip agent
 
 
 class WalkResult(Struct, frozen=True, kw_only=True):
@@ -208,7 +191,7 @@ class ResourceTreeWalker:
         self._loop = asyncio.get_running_loop()
         self._shortage = FailureStreak()
         self._shortage_s_max = shortage_s_max
-        self._shared: dict[tuple[str, str], asyncio.Future[None]] = {}
+        self._locks = SharedResourceLocks()
 
     async def terminate_orphans(self) -> None:
         """Terminate the agents that an earlier daemon left running."""
@@ -273,13 +256,15 @@ class ResourceTreeWalker:
         reasons, warnings = list[Outcome](), list[str]()
         failed_calls: dict[Failure, Outcome] = {}
         subtree_failures: dict[ResourceKey, Outcome] = {}
+        batched: dict[RunAgent, AgentOutcome] = {}  # the calls that an earlier one has already done
         while True:
             (effect,) = effects
             history = StartHistory.MAY_HAVE_RUN
             if context.tracker is not None:
                 if isinstance(effect, RunAgent):
                     history = context.tracker.get_start_history(effect.key)
-                context.tracker.record_progress(walk)
+                if effect not in batched:
+                    context.tracker.record_progress(walk)
             if isinstance(effect, Finished):
                 reason = join_outcomes(reasons)
                 return WalkResult(
@@ -292,10 +277,16 @@ class ResourceTreeWalker:
                     warnings=tuple(warnings),
                     subtree_failures=subtree_failures,
                 )
-            if await self._is_stop_needless(context, effect):
-                outcome: AgentOutcome | None = AgentOutcome(exit_code=0)
-            elif self._starts_address(effect):
-                outcome = await self._start_address(context, effect)
+            if effect in batched:
+                outcome: AgentOutcome | None = batched.pop(effect)
+                await asyncio.sleep(0)  # hundreds of them must not hold up the daemon
+            elif await self._is_stop_needless(context, effect):
+                outcome = AgentOutcome(exit_code=0)
+            elif self._calls_builtin_ip(effect):
+                batch = AddressBatch(walk, context.root, batched, tracker=context.tracker, locks=self._locks)
+                run = self._start_address if self._starts_address(effect) else self._call_with_retries
+                outcome = await run(structs.replace(context, batch=batch), effect)
+                walk = batch.walk
             else:
                 outcome = await self._call_with_retries(context, effect)
             if context.tracker is not None:
@@ -348,11 +339,12 @@ class ResourceTreeWalker:
                             self._output_directory, get_configured_name(context.service), text
                         )
 
-    def _starts_address(self, call: RunAgent) -> bool:
+    def _calls_builtin_ip(self, call: RunAgent) -> bool:
         program = self._programs.get(call.agent.lower())
-        return (
-            call.operation is agent_call.AgentOperation.START and program is not None and program.path == "ip"
-        )
+        return program is not None and program.path == "ip"
+
+    def _starts_address(self, call: RunAgent) -> bool:
+        return call.operation is agent_call.AgentOperation.START and self._calls_builtin_ip(call)
 
     async def _start_address(self, context: WalkContext, call: RunAgent) -> AgentOutcome | None:
         """Start a virtual IP, and repeat that while it may wait for another holder. Every attempt passes the gate."""
@@ -461,10 +453,9 @@ class ResourceTreeWalker:
             starts = context.primary
         while await self._gate.wait_until_permitted(context.cancel, starts):
             with ExitStack() as taken:
-                if node.shared and call.operation is not agent_call.AgentOperation.STATUS:
-                    if not await self._lock_resource((node.type, node.name), context.cancel):
-                        break
-                    taken.callback(self._unlock_resource, (node.type, node.name))
+                is_check = call.operation is agent_call.AgentOperation.STATUS
+                if not is_check and not await self._locks.acquire(node, taken, context.cancel):
+                    break
                 if not await self._executor.slots.acquire(call.operation, context.cancel):
                     break
                 taken.callback(self._executor.slots.release, call.operation)
@@ -489,7 +480,8 @@ class ResourceTreeWalker:
             order = structs.replace(order, on_wait=partial(self._report_wait, context, node))
         slow = self._loop.call_later(self._slow_s, self._log_slow_agent, context, call)
         try:
-            outcome = await self._executor.run(order, context.cancel)
+            run = self._executor.run if context.batch is None else partial(context.batch.run, self._executor)
+            outcome = await run(order, context.cancel)
         finally:
             slow.cancel()
             if order.on_wait is not None:
@@ -543,18 +535,6 @@ class ResourceTreeWalker:
         if context.record_event is not None:
             what = f'{call.operation} on {call.agent} "{call.name}" has been running for {self._slow_s:g} s'
             context.record_event("agent.slow", context.service, f"{what}; its timeout is {call.timeout_s} s")
-
-    async def _lock_resource(self, key: tuple[str, str], cancel: asyncio.Future[None]) -> bool:
-        """Lock a shared resource against calls from other services. Return False as soon as `cancel` is done."""
-        while (released := self._shared.get(key)) is not None and not cancel.done():
-            await asyncio.wait((released, cancel), return_when=asyncio.FIRST_COMPLETED)
-        if cancel.done():
-            return False
-        self._shared[key] = self._loop.create_future()
-        return True
-
-    def _unlock_resource(self, key: tuple[str, str]) -> None:
-        self._shared.pop(key).set_result(None)
 
     def _build_command(self, context: WalkContext, node: ResourceNode, call: RunAgent) -> AgentCommand:
         # An agent that was removed after the tree was built gets a nonexistent path, so the call reports its absence.
