@@ -17,6 +17,7 @@ from standfast.agents.postgresql import (
     conditions,
     config_includes,
     config_snapshots,
+    crc32c,
     file_settings,
     health,
     login,
@@ -148,9 +149,7 @@ def build_wal(lengths: list[int]) -> bytes:
         begin_page(0)
         header, data = struct.pack("=I4xQBB2x", length, previous, 0, 10), bytes(length - 24)
         previous = len(content)
-        for index, byte in enumerate(
-            header + struct.pack("=I", wal_records.compute_crc32c(data + header)) + data
-        ):
+        for index, byte in enumerate(header + struct.pack("=I", crc32c.compute_crc32c(data + header)) + data):
             begin_page(length - index)
             content.append(byte)
         content.extend(bytes(-len(content) % 8))

@@ -14,9 +14,10 @@ Pure. Source: the PostgreSQL sources, access/xlog_internal.h, access/xlogrecord.
 
 import struct
 from collections.abc import Callable, Iterator
-from functools import cache
 
 from msgspec import Struct
+
+from standfast.agents.postgresql.crc32c import compute_crc32c
 
 RECORD_BYTES_MAX = 2**30  # PostgreSQL cannot read a longer record
 
@@ -29,7 +30,6 @@ _MAGIC_FAMILY = 0xD1  # the high byte of xlp_magic; the low one differs between 
 _XLOG_MANAGER, _SWITCH, _KIND_MASK = 0, 0x40, 0xF0  # xl_rmid and xl_info of a segment switch
 _SHORT_HEADER_BYTES, _LONG_HEADER_BYTES = 24, 40  # of a page; the first one of a segment has the long form
 _ALIGNMENT = 8
-_CASTAGNOLI = 0x82F63B78
 
 
 class WalLayout(Struct, frozen=True):
@@ -158,19 +158,3 @@ def get_header_bytes(page: int, layout: WalLayout) -> int:
 def align_length(length: int) -> int:
     """Return a record's length with the padding that follows it."""
     return length + -length % _ALIGNMENT
-
-
-def compute_crc32c(content: bytes) -> int:
-    """Return the CRC-32C checksum, which the standard library lacks."""
-    table, checksum = _build_crc_table(), 0xFFFFFFFF
-    for byte in content:
-        checksum = table[checksum & 0xFF ^ byte] ^ checksum >> 8
-    return checksum ^ 0xFFFFFFFF
-
-
-@cache
-def _build_crc_table() -> tuple[int, ...]:
-    table = list(range(256))
-    for _ in range(8):
-        table = [entry >> 1 ^ _CASTAGNOLI * (entry & 1) for entry in table]
-    return tuple(table)

@@ -5,7 +5,8 @@ import struct
 
 import pytest
 
-from standfast.agents.postgresql.wal_records import Chain, WalLayout, WalReader, compute_crc32c
+from standfast.agents.postgresql.crc32c import compute_crc32c
+from standfast.agents.postgresql.wal_records import Chain, WalLayout, WalReader
 
 PAGE, SEGMENT = 256, 2048
 LAYOUT = WalLayout(SEGMENT, PAGE)
@@ -63,10 +64,6 @@ class WalWriter:
     def read_end(self, start=0):
         empty = Chain(start or self.base, start or self.base)
         return [empty, *self.open_reader().extend_chain(empty)][-1].end
-
-
-def test_checksum_is_that_of_the_standard():
-    assert compute_crc32c(b"123456789") == 0xE3069283
 
 
 @pytest.mark.parametrize("seed", SEEDS)
