@@ -177,6 +177,17 @@ async def removed_addresses_are_restored_together(bench: Bench) -> None:
 
 
 @scenario
+async def recovery_leaves_an_address_that_another_machine_has_taken(bench: Bench) -> None:
+    brief = '<action name="recover" timeout="2"/>'
+    await bench.start("".join(f'<ip address="{address}">{brief}</ip>' for address in FIVE))
+    run("ip", "address", "flush", "dev", "eth0", "secondary")
+    bench.peer(f"ip address add {FIVE[2]}/24 dev eth0")
+    bench.runner.check_now(lambda _: True)
+    assert f"another machine answers for {FIVE[2]} " in (await bench.host.events.get()).text
+    assert list_present(FIVE) == FIVE[:2]
+
+
+@scenario
 async def address_joins_and_keeps_the_subnet_of_an_earlier_one(bench: Bench) -> None:
     run("sh", "-c", "echo 0 | tee /proc/sys/net/ipv4/conf/*/promote_secondaries")
     addresses = ["192.0.2.1", "192.0.2.2", "192.0.2.3"]

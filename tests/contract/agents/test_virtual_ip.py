@@ -27,14 +27,14 @@ ANNOUNCE_UNASSIGNED = f"""
 import os
 from ipaddress import ip_address
 from standfast.agents.network.kernel_interfaces import interfaces
-from standfast.agents.network.neighbours import link_of
+from standfast.agents.network.address_claims import announce, open_links
 eth0 = next(one for one in interfaces() if one.name == "eth0")
 for address in ("{VIP}", "10.1.4.201"):
-    with link_of(eth0, ip_address(address)) as link:
-        link.announce((1,))
+    with open_links() as open_claim:
+        announce([open_claim(eth0, ip_address(address))], (1,))
     os.wait()
-with link_of(eth0, ip_address("10.1.4.201")) as link:
-    link.announce((1, 60_000))
+with open_links() as open_claim:
+    announce([open_claim(eth0, ip_address("10.1.4.201"))], (1, 60_000))
 os.system("sleep 0.2; ip address del 10.1.4.201/24 dev eth0")
 os.wait()  # within the time limit only if the removal ends the long gap
 """

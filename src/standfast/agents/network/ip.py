@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import cache, partial
 from ipaddress import ip_address
-from itertools import takewhile
+from itertools import chain, repeat, takewhile
 from pathlib import Path
 from typing import TextIO
 
@@ -364,8 +364,9 @@ def _recover(companions: Sequence[AddressCall], env: Mapping[str, str], out: Tex
     )
     known = interfaces()
     calls = [first, *takewhile(lambda call: not _are_vip_and_static_ip_gone(call, known), companions)]
+    attempts = chain([calls], repeat([first]))  # a wait for one address must not keep probing for hundreds
     started = contract.retry_generic_errors(
-        lambda: _start_addresses(calls, out), give_up - time.monotonic(), _PAUSE_S
+        lambda: _start_addresses(next(attempts), out), give_up - time.monotonic(), _PAUSE_S
     )
     _check_addresses(started)
     report_results([first, *takewhile(lambda call: not call.error, started[1:])], out)
