@@ -123,28 +123,32 @@ def is_quorate_with_all_hosts(ballot: Ballot, hosts: tuple[NodeId, ...]) -> bool
 
 
 def build_active_vote_table(ballot: Ballot) -> VoteTable:
-    """Return the vote table that reproduces this ballot when passed to `configure` on a member's engine."""
+    """Return the vote table that reproduces this ballot when passed to `configure` on a member's engine.
+
+    A failure never lowers the quorum. The engine applies the table to whichever members remain, so the table must state
+    the quorum wherever fewer members could expect less. For example, a node that was told to expect one vote keeps that
+    value after two others have joined it, and must not have quorum when it is cut off from them.
+    """
     default = ballot.table.expected_votes
+    expects = tuple((member, held) for member, held in ballot.expects if held != default)
+    is_implied = not expects and _recalculate_quorum(ballot, floor=0).quorum == ballot.quorum
     return replace(
-        ballot.table,
-        expects=tuple((member, held) for member, held in ballot.expects if held != default),
-        leaving=ballot.leaving,
-        quorum_min=0 if _recalculate_quorum(ballot, floor=0).quorum == ballot.quorum else ballot.quorum,
+        ballot.table, expects=expects, leaving=ballot.leaving, quorum_min=0 if is_implied else ballot.quorum
     )
 
 
 def build_votequorum_table(table: VoteTable, members: tuple[NodeId, ...]) -> VoteTable:
     """Return the vote table for votequorum, which supports only node votes and a single expected total.
 
-    Members that are leaving permanently get no vote. The expected votes are those of the cluster with `members`.
+    Members that are leaving permanently get no vote. The expected votes are those of the cluster with `members`, or
+    as many as give the table's lowest quorum.
     """
     ballot = apply_quorum_event(
         apply_quorum_event(Ballot(table=table), MembersChanged(members)), VoteTableChanged(table)
     )
     votes = tuple((nodeid, 0 if nodeid in table.leaving else count) for nodeid, count in table.votes)
-    return VoteTable(
-        votes=votes, expected_votes=ballot.expected, two_node=table.two_node, arbiter=table.arbiter
-    )
+    expected = max(ballot.expected, 2 * (table.quorum_min - 1))
+    return VoteTable(votes=votes, expected_votes=expected, two_node=table.two_node, arbiter=table.arbiter)
 
 
 def is_durable_majority(ballot: Ballot, nodes: Collection[NodeId]) -> bool:

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.participant_events import AttributeSubmitted
 from standfast.cluster.tests.cluster_story import ClusterStory
+from standfast.membership.quorum import build_votequorum_table
 from standfast.messages.overrides import DEBUG_START_PREFIX
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 from standfast.wire.health import ProblemKind, Severity
@@ -63,6 +64,21 @@ def test_votes_that_allow_two_quorums_are_shown(commands, nodes):
 )
 def test_votes_that_allow_only_one_quorum_are_not_shown(commands):
     assert list_overrides(tell(ClusterStory(), *commands)) == []
+
+
+@pytest.mark.parametrize(
+    ("commands", "members", "quorum"),
+    [
+        ((*THREE, "dies 2", "dies 3", "expected 1 by=1"), (1,), 1),
+        ((*THREE, "dies 2", "dies 3", "expected 1 by=1", "boots 2", "boots 3"), (1,), 2),
+        ((*THREE, "leave 3 how=remove", "leave 2 how=remove", "boots 2", "boots 3"), (1,), 2),
+        ((*THREE, "expected 1 by=1"), (1,), 2),
+        ((*FIVE, "dies 4", "dies 5", "expected 3 by=1", "boots 4", "dies 4"), (1, 2), 3),
+    ],
+)
+def test_partition_does_not_lower_the_quorum_that_corosync_is_given(commands, members, quorum):
+    table = tell(ClusterStory(), *commands).world.machines[1].daemon.engine_votes
+    assert build_votequorum_table(table, members).expected_votes // 2 + 1 == quorum
 
 
 def test_lowered_votes_are_shown_until_a_node_has_rejoined():
