@@ -43,6 +43,9 @@ HANDOVERS = "handovers"  # JSON of stored_handovers.HandoverVersions
 STOP_ORDER = "stop-order"  # JSON of ClusterState.removed_edges
 LONE_UPDATE = "lone-update"  # by "NODE DIGEST": the config_version that one of two nodes acknowledged alone
 LONE_DECISION = "lone-decision"  # by node name: YES while only that node has stored some decision
+LONE_RENAME = (
+    "lone-rename"  # by the old name of a service: the name that it got while other nodes could start alone
+)
 WAIVER = "waiver"  # by node name: JSON of its fence_waivers.Waiver
 DEPARTED = "departed"  # by node name: YES from `node stop --remove` until the node has rejoined
 OUTDATED_LEASE = "outdated-lease"  # by node name: YES while it has missed a change of the watchdog settings

@@ -1,7 +1,11 @@
 """Carries operators' decisions over to the new name of a renamed service.
 
 A RENAME record links both names until the old one is gone from the disks and the nodes. Part of `apply`.
+
+A node that runs apart can still decide about the old name. A LONE_RENAME record lets the merge carry that over too.
 """
+
+from collections.abc import Iterable
 
 from msgspec.structs import replace
 
@@ -9,7 +13,18 @@ from standfast.cluster.config.renames import Renames, rename_instance
 from standfast.cluster.maintenance.withdrawal import RENAME_REQUEST_PREFIX
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.decision_subjects import find_record_service, rename_record
-from standfast.cluster.store.durable_store import ATTRIBUTE, FIELDS, RENAME, StoredRecord, select_kind
+from standfast.cluster.store.durable_store import (
+    ATTRIBUTE,
+    FIELDS,
+    LONE_RENAME,
+    RENAME,
+    Store,
+    StoredRecord,
+    get_record,
+    merge_stores,
+    select_kind,
+)
+from standfast.cluster.store.lone_updates import can_absent_nodes_start
 from standfast.cluster.store.store_replication import write_record, write_record_if_changed
 from standfast.cluster.store.stored_fields import restore_fields
 from standfast.cluster.store.stored_services import record_request
@@ -19,7 +34,7 @@ from standfast.services.scheduler.targets import has_failed_in_place
 from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import ServiceState
 from standfast.wire.operations import Operation
-from standfast.wire.protocol_versions import NODE_REMOVAL_SINCE, RENAMED_RECORDS_SINCE
+from standfast.wire.protocol_versions import LONE_NODE_SINCE, NODE_REMOVAL_SINCE, RENAMED_RECORDS_SINCE
 from standfast.wire.reasons import ReasonCode
 
 
@@ -43,7 +58,28 @@ def carry_over_decisions(state: ClusterState, renames: Renames) -> ClusterState:
     for old, new in sorted(renames.items()):
         if new in decided:
             state = write_record(state, StoredRecord(RENAME, old, permanent=new))
-    return _carry_over_fields(state, renames)
+    return _carry_over_fields(_record_lone_renames(state, renames), renames)
+
+
+def follow_lone_renames(stores: Iterable[Store], protocol: int) -> list[Store]:
+    """Return the stores to merge, plus the decisions of each under the new names that it has missed.
+
+    These keep their versions, so the later decision still wins.
+    """
+    given = list(stores)
+    if protocol < LONE_NODE_SINCE:
+        return given
+    links = merge_stores(select_kind(store, LONE_RENAME) for store in given)
+    copies: list[Store] = []
+    for store in given if links else ():
+        missed = {
+            ServiceName(link.name): ServiceName(link.value)
+            for link in links
+            if get_record(store, LONE_RENAME, link.name).version < link.version
+        }
+        renamed = (rename_record(record, missed) for record in store if record.value)
+        copies.append(tuple(filter(None, renamed)))
+    return given + copies
 
 
 def list_unfinished_renames(state: ClusterState) -> Renames:
@@ -82,6 +118,18 @@ def discard_old_names(state: ClusterState) -> ClusterState:
         is_complete = record.kind == RENAME and record.name not in remaining
         if is_complete or (banned and get_configured_name(banned) not in configured):
             state = write_record_if_changed(state, StoredRecord(record.kind, record.name))
+    return state
+
+
+def _record_lone_renames(state: ClusterState, renames: Renames) -> ClusterState:
+    """Link the old names to the new ones if absent nodes can start alone. An earlier link follows a second rename."""
+    if state.protocol < LONE_NODE_SINCE or not can_absent_nodes_start(state):
+        return state
+    for link in select_kind(state.store, LONE_RENAME):
+        if (new := renames.get(ServiceName(link.value))) is not None:
+            state = write_record(state, replace(link, permanent=new))
+    for old, new in sorted(renames.items()):
+        state = write_record(state, StoredRecord(LONE_RENAME, old, permanent=new))
     return state
 
 

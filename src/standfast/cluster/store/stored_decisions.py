@@ -127,6 +127,7 @@ def should_store_request(request: OperatorRequest, outcome: Outcome) -> bool:
 
 def restore_at_cluster_formation(state: ClusterState, stores: Iterable[Store]) -> ClusterState:
     """Return a new cluster's first state with the records of all nodes that are present."""
+    stores = renamed_services.follow_lone_renames(stores, state.protocol)
     state = replace(state, store=merge_current_records(stores))
     rollout = decode_value(get_record(state.store, ROLLOUT), Rollout)
     if rollout is not None and rollout.is_running:  # absent nodes may have taken it further
@@ -140,7 +141,9 @@ def merge_joiner_stores(state: ClusterState, joiners: Collection[Joiner]) -> Clu
     if state.protocol < STORE_SINCE:
         return _record_absences(state)
     state = release_returned_nodes(state, joiners)
-    before, merged = state.store, merge_current_records((state.store, *(joiner.store for joiner in joiners)))
+    stores = (state.store, *(joiner.store for joiner in joiners))
+    before = state.store
+    merged = merge_current_records(renamed_services.follow_lone_renames(stores, state.protocol))
     if merged != before:
         state = _record_drains_and_rollout(restore_decisions(before, replace(state, store=merged)))
     if is_purge_due(state):  # every member must first confirm the deletions that a joiner has brought

@@ -12,6 +12,7 @@ from standfast.cluster.forecast.request_forecast import forecast_request
 from standfast.cluster.state import ConfigRequest, DrainRequest
 from standfast.cluster.tests.test_requires_quorum import DB, FENCED_VIP, VIP, UnfencedCluster, make_service
 from standfast.services.state.proposal import ServiceRequest
+from standfast.services.state.record import ServiceState
 from standfast.wire.operations import Operation
 
 NEW_VIP = make_service("vip", 5)
@@ -95,6 +96,23 @@ def test_changes_of_two_of_four_nodes_are_shown_until_a_third_has_them():
     assert expected in index_warnings(cluster)["one-disk"]
     cluster.tell("boots 3", "dies 3")
     assert "one-disk" not in index_warnings(cluster)
+
+
+@pytest.mark.parametrize("meeting", [("boots 2",), ("dies 1", "boots 2", "boots 1")])
+@pytest.mark.parametrize("names", [["front"], ["front", "edge"]])
+def test_decision_follows_a_rename_that_the_peer_has_made_alone(meeting, names):
+    cluster = UnfencedCluster(VIP)
+    cluster.world.may_overlap |= {f"service:{name}" for name in names}
+    cluster.tell("dies 1", "ask -d service:vip by=2 how=permanent", "dies 2", "boots 1")
+    for name in names:
+        cluster.update(make_service(name, 1))
+    assert cluster.list_hosts(names[-1]) == [1]
+    cluster.tell(*meeting)
+    assert cluster.state.service(f"service:{names[-1]}").state is ServiceState.DISABLED
+    assert cluster.list_hosts(names[-1]) == []
+
+    cluster.tell(f"ask -e service:{names[-1]} by=1 how=permanent", "dies 2", "boots 2")
+    assert len(cluster.list_hosts(names[-1])) == 1
 
 
 def test_node_that_rejoins_with_a_failed_disk_does_not_have_the_decision():
