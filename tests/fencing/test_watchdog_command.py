@@ -128,6 +128,17 @@ def test_status_and_maintenance_mode_say_what_a_lease_cannot_promise(cluster: Cl
 
 
 @pytest.mark.long
+def test_maintenance_mode_warns_of_a_watchdog_that_is_disabled_but_still_armed(cluster: Cluster) -> None:
+    cluster.run(ENABLE)
+    cluster.run("standfast fence device set watchdog watchdog_timeout=30 --yes")
+    cluster.lab.kill("vapp3")
+    cluster.wait_for(lambda status: any(node.victim for node in status.nodes))
+    cluster.run(DISABLE)
+    (warning,) = json.loads(cluster.run("standfast cluster maintenance on --dry-run --json"))["warnings"]
+    assert ("its watchdog can reset it" in warning, list_armed(cluster, NODES[:2])) == (True, list(NODES[:2]))
+
+
+@pytest.mark.long
 def test_change_of_the_watchdog_during_a_requested_fencing_invalidates_the_wait(cluster: Cluster) -> None:
     cluster.run(ENABLE)
     with ThreadPoolExecutor() as pool:

@@ -176,8 +176,10 @@ class Watcher:
     def _find_objection(self, now_ms: int) -> str:
         if self._state.message is not None:
             return f"{self._state.message.sender} has fenced it"
-        if self._is_overdue(now_ms):
+        if self._is_overdue(now_ms - FALLBACK_DELAY_MS // 2):
             return "its watchdog has expired without resetting it"
+        if self._is_overdue(now_ms):
+            return "its watchdog has expired"
         if not rule.may_send_keepalive(self._state, now_ms):
             return "neither fence disks nor other nodes confirm that it is still a member"
         silence_ms = max(_DAEMON_SILENCE_MS_MIN, TIMEOUT_S * 1000 - self._state.watchdog_ms)

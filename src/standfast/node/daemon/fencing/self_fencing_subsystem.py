@@ -123,8 +123,9 @@ class SelfFencingSubsystem:
         )
 
     def list_storage_items(self) -> Iterator[StorageItem]:
-        """Yield the state of the watchdog and the fence disks."""
-        if (plan := self._plan) is not None:
+        """Yield the state of the watchdog and the fence disks, also while a plan stays armed after its removal."""
+        armed = (known.plan for known in self._state.plans if known.armed_ms)
+        if (plan := self._plan or next(armed, None)) is not None:
             yield from self._list_items(plan, is_starting=read_boottime_ms() < self._started_ms + ARM_MS_MAX)
 
     def _adds_sbd_device(self, cluster: Cluster) -> bool:
