@@ -144,6 +144,29 @@ def test_start_that_keeps_failing_is_tried_again_only_for_the_next_failure_of_th
     assert cluster.placed == {"vip": 2}
 
 
+@for_each_recipe
+def test_service_that_keeps_failing_on_the_only_passing_node_returns_there_once(recipe):
+    cluster = start_cluster(recipe, 'recovery="relocate"')
+    cluster.write(2, "proxy", "0")
+    cluster.write(3, "proxy", "0")
+    cluster.tell("check service:vip failed")
+    assert cluster.placed == {"vip": 1}
+    cluster.tell("check service:vip failed", "time 600000")
+    assert cluster.placed == {"vip": 2}
+
+
+@pytest.mark.parametrize("kind", ["require", "prefer"])
+@pytest.mark.parametrize("order", [(1, 2, 3), (2, 3, 1)])
+def test_new_check_that_passes_does_not_undo_a_manual_move(kind, order):
+    cluster = ConstrainedCluster(f'<service name="vip">{BY_PRIORITY}</service>', nodes=PRIORITIES)
+    cluster.tell("ask -r service:vip by=1 on=2")
+    rules = BY_PRIORITY + TRACKED.replace("prefer", kind)
+    cluster.update(CHECKS, f'<service name="vip">{rules}</service>', nodes=PRIORITIES)
+    for node in order:
+        cluster.write(node, "proxy", "1")
+    assert cluster.placed == {"vip": 2}
+
+
 def test_frozen_service_stays_on_a_failing_node():
     cluster = start_cluster()
     cluster.tell("ask -Z service:vip by=1")

@@ -214,6 +214,11 @@ class Constraints:
         """Return True if a check that the instance tracks has no result on the node yet."""
         return any(self.is_unmeasured(rule, nodeid) for rule in self._list_tracked_checks(name))
 
+    def lacks_results(self, name: ServiceName, nodes: Sequence[NodeId]) -> bool:
+        """Return True if a health check that the instance requires or tracks has no result on one of the nodes yet."""
+        rules = (*self._units[name].attributes, *self._list_tracked_checks(name))
+        return any(self.is_unmeasured(rule, nodeid) for rule in rules for nodeid in nodes)
+
     def name_failed_check(self, name: ServiceName, worse: Fit, better: Fit) -> str:
         """Return the first tracked check that fails on one node and not on another, or else the first that fails."""
         results = zip(self._list_tracked_checks(name), worse.failed_checks, better.failed_checks, strict=True)

@@ -106,6 +106,10 @@ def propose_preferred_move(
     preferred = list_preferred_nodes(service, record, placement)
     moves = list_leader_moves(record, service, placement) if record.passed_over else []
     better = {*preferred, *list_healthier_nodes(record, placement), *(move.verdict.nodeid for move in moves)}
+    # A new health check must not make a node seem newly preferable when its first result arrives.
+    for nodeid in set(record.passed_over).intersection(placement.online):
+        if constraints.lacks_results(record.name, (record.owner, nodeid)):
+            better.add(nodeid)
     if (passed_over := tuple(n for n in record.passed_over if n in better)) != record.passed_over:
         return _keep_placement(record, passed_over)
     nodes = [n for n in preferred if n not in passed_over and n not in record.may_run_on]
