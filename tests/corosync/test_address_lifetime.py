@@ -188,6 +188,22 @@ def test_addresses_outlast_a_stall_that_the_cluster_tolerates() -> None:
         site.assert_never_interrupted()
 
 
+def test_clients_are_served_again_after_all_nodes_were_paused_for_longer_than_a_lifetime() -> None:
+    with open_site(2) as site:
+        for name in site.names:
+            site.lab.freeze(name)
+        eventually(lambda: not site.holders(), what="the expiry")
+        site.passes(2000)
+        since_ms = now_ms()
+        for name in site.names:
+            site.lab.thaw(name)
+        site.await_responses()
+        print(f"served again after {now_ms() - since_ms:.0f} ms")
+        site.await_members()
+        eventually(lambda: len(site.holders()) == 1)
+        site.await_responses()
+
+
 def test_addresses_outlast_a_hung_state_disk(tmp_path: Path) -> None:
     image, disk = tmp_path / "image", Path("/var/lib/standfast")
     subprocess.run(("mkfs.ext4", "-q", image, "128M"), check=True)
