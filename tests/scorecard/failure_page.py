@@ -53,7 +53,8 @@ later reaction is not shown. If none serves, the remedy in `standfast status` is
 - A power loss discards unwritten data on the data disk, but not on the system disk. A hung system disk blocks only \
 writes. A pause stops a node's processes and network, but not its clock.
 - keepalived has its default timers, runs VRRP on the clients' network, and preempts. It has no cluster link to lose.
-- Patroni has its default timers, `synchronous_mode`, etcd on each node, and no watchdog. keepalived gives its \
+- Patroni and etcd use the cluster link.
+  Patroni has its default timers, `synchronous_mode`, etcd on each node, and no watchdog. keepalived gives its \
 primary the virtual IP, which adds about a second.
 """
 

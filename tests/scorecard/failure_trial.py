@@ -29,6 +29,7 @@ PATIENCE_S = 30
 REMEDY_S_MAX = 30  # for its command, and again for its effect
 ADVICE_S = 20  # after a repair, advice that lasts less is about work that the cluster does by itself
 CALM_S = 3  # the client must be served for this long before a phase ends
+FAILBACK_S = 5
 SAMPLE_S = 0.1
 LAB_ERRORS = (AssertionError, OSError, subprocess.SubprocessError)
 
@@ -62,6 +63,7 @@ class FailureTrial(ExitStack):
         except AssertionError as error:
             error.add_note(lab.read_logs())
             raise
+        _wait_until_settled(lab)
         _print_progress("the lab is ready")
         self._lab = lab
         return lab
@@ -104,7 +106,6 @@ class _Measurement:
 
     def run(self) -> Outcome:
         lab = self._lab
-        time.sleep(max(0, lab.booted_s + lab.setup.settle_s - time.monotonic()))
         lab.begin_event(self._failure.name)
         lab.fenced.clear()
         began_s = time.monotonic()
@@ -167,8 +168,10 @@ class _Measurement:
                 if node not in lab.powered or not node.is_on:
                     lab.power_off(node)  # waits for a fencing in progress
                     lab.power_on(node)
-            if self._is_calm(repaired_s) and len(lab.list_holders()) == 1 and self._manager.is_healthy(lab):
-                return True, tuple(remedies)
+            if self._is_restored(repaired_s):
+                _wait_until_settled(lab)
+                if self._is_restored(repaired_s):
+                    return True, tuple(remedies)
             advice = [item for item in self._read_advice() if item.command and item.command not in remedies]
             first_seen_s = {item.command: first_seen_s.get(item.command, now_s) for item in advice}
             if advice and now_s > max(first_seen_s[advice[0].command], lab.booted_s) + ADVICE_S:
@@ -176,6 +179,10 @@ class _Measurement:
                 deadline_s = max(deadline_s, time.monotonic() + REMEDY_S_MAX)
             time.sleep(POLL_S)
         return False, tuple(remedies)
+
+    def _is_restored(self, repaired_s: float) -> bool:
+        lab = self._lab
+        return self._is_calm(repaired_s) and len(lab.list_holders()) == 1 and self._manager.is_healthy(lab)
 
     def _is_calm(self, since_s: float) -> bool:
         client, now_s = self._lab.client, time.monotonic()
@@ -215,6 +222,11 @@ class _Measurement:
 
     def _note(self, text: str) -> None:
         self._notes.append(f"{time.strftime('%T')} {text}")
+
+
+def _wait_until_settled(lab: FailureLab) -> None:
+    """Leave time for a failback, which no status announces, and for the first probes of a node that has booted."""
+    time.sleep(max(FAILBACK_S, lab.booted_s + lab.setup.settle_s - time.monotonic()))
 
 
 def _print_progress(text: str) -> None:
