@@ -10,7 +10,12 @@ from contextlib import closing
 from ctypes import byref, c_int, c_size_t, c_uint64
 from typing import Any
 
-from standfast.engine.corosync.corosync_library import ERR_NOT_EXIST, check_return_code, load_library
+from standfast.engine.corosync.corosync_library import (
+    ERR_NOT_EXIST,
+    VotequorumConnection,
+    check_return_code,
+    load_library,
+)
 from standfast.ids import NodeId
 
 TOKEN_MS = 10_000  # fallback if cmap has no value
@@ -95,6 +100,18 @@ def list_joined_nodes(nodeids: Iterable[int]) -> frozenset[int]:
     """Return those of these nodes that corosync has in its ring now. Can block; raises CorosyncError."""
     keys = {f"runtime.members.{nodeid}.status": nodeid for nodeid in nodeids}
     return frozenset(keys[key] for key, status in read_cmap(*keys).items() if status == "joined")
+
+
+def list_voting_nodes(nodeids: Iterable[int]) -> frozenset[int]:
+    """Like `list_joined_nodes`, but answer also while corosync synchronizes a new ring, which blocks its map.
+
+    In a partial partition, the next ring can begin before that has finished, again and again. Raises CorosyncError.
+    Source: corosync's ipc_glue.c, cs_ipcs_check_for_flow_control; votequorum.c, votequorum_sync_init.
+    """
+    with _CONNECTING:
+        votes = VotequorumConnection(ring=lambda _: None, quorate=lambda: None)
+    with closing(votes):
+        return frozenset(nodeid for nodeid in nodeids if votes.read_node_votes(nodeid) is not None)
 
 
 def read_node_addresses(nodes: int, links: int) -> dict[int, dict[int, str]]:

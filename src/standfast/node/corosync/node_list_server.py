@@ -5,7 +5,7 @@ import hmac
 import socket
 import threading
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 
 from msgspec import json
@@ -16,9 +16,9 @@ from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.messaging import LINKS_MAX
 from standfast.conf.model import Cluster
 from standfast.decoding import UnreadableError, from_json
-from standfast.engine.corosync.blocking import call_in_thread_with_timeout
+from standfast.engine.corosync.blocking import call_in_background, call_in_thread_with_timeout
 from standfast.engine.corosync.corosync_library import CorosyncError
-from standfast.engine.corosync.corosync_settings import list_joined_nodes, read_node_addresses
+from standfast.engine.corosync.corosync_settings import list_voting_nodes, read_node_addresses
 from standfast.errors import StandfastError
 from standfast.ids import NodeId
 from standfast.linux.files import read_file
@@ -44,6 +44,7 @@ from standfast.node.listener import BackoffListener
 
 CALL_S_MAX = 5.0  # timeout per client
 RESOLVE_S_MAX = 3.0
+ADDRESSES_S_MAX = 1.0  # how long a reply waits for corosync's addresses
 CALLERS_MAX = 32  # concurrent clients
 
 
@@ -55,7 +56,7 @@ class NodeListServer:
         conf: Path | str,
         key: Path,
         cluster: str,
-        joined: Callable[[Iterable[int]], Collection[int]] = list_joined_nodes,
+        joined: Callable[[Iterable[int]], Collection[int]] = list_voting_nodes,
         known: Callable[[int, int], Mapping[int, Mapping[int, str]]] = read_node_addresses,
         *,
         read_fingerprint: Callable[[], str] = read_active_fingerprint,
@@ -74,6 +75,8 @@ class NodeListServer:
         self._server: asyncio.Server | None = None
         self._client_count = 0
         self._query_slots = threading.BoundedSemaphore(CALLERS_MAX)
+        self._addresses: Mapping[int, Mapping[int, str]] = {}  # as last read
+        self._reading_addresses = threading.Lock()
 
     async def listen(self, address: str, port: int) -> None:
         """Start accepting connections. Raises OSError."""
@@ -141,11 +144,31 @@ class NodeListServer:
             return (), text  # corosync hangs, and earlier queries are still blocked
         try:
             ring = tuple(sorted(self._joined(nodeids)))
-            return ring, replace_node_addresses(text, self._known(len(nodeids), LINKS_MAX))
         except CorosyncError:
             return (), text
         finally:
             self._query_slots.release()
+        return ring, replace_node_addresses(text, self._read_addresses(len(nodeids)))
+
+    def _read_addresses(self, node_count: int) -> Mapping[int, Mapping[int, str]]:
+        """Return the addresses in use, or the last known ones while corosync is too busy forming rings to tell.
+
+        The reply must not wait for that, because the node that disrupts those rings withdraws only once it has a reply.
+        """
+        is_read = threading.Event()
+
+        def read() -> None:
+            try:
+                with suppress(CorosyncError):
+                    self._addresses = self._known(node_count, LINKS_MAX)
+            finally:
+                self._reading_addresses.release()
+                is_read.set()
+
+        if self._reading_addresses.acquire(timeout=ADDRESSES_S_MAX):
+            call_in_background(read)
+            is_read.wait(ADDRESSES_S_MAX)
+        return self._addresses
 
 
 @asynccontextmanager

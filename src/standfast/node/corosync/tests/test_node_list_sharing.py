@@ -7,6 +7,7 @@ import socket
 import threading
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,7 @@ from standfast.conf.model import Cluster, ClusterNode
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.errors import RefusedError
 from standfast.ids import NodeId
+from standfast.node.corosync.knet_links import REPLY_S_MAX
 from standfast.node.corosync.node_list_server import NodeListServer, serve_node_list
 from standfast.node.corosync.node_list_sharing import (
     ASK_BYTES_MAX,
@@ -66,6 +68,30 @@ def test_daemon_has_threads_left_when_corosync_hangs(tmp_path: Path) -> None:
 
     with asyncio.Runner(loop_factory=lambda: PrestartedExecutorLoop(selectors.DefaultSelector())) as runner:
         assert runner.run(run()) == "goes on"
+
+
+def test_ring_is_reported_while_corosync_does_not_answer_for_its_map(tmp_path: Path) -> None:
+    (tmp_path / "key").write_bytes(KEY)
+    synchronized = threading.Event()
+
+    def read_addresses(_nodes: int, _links: int) -> dict[int, dict[int, str]]:
+        synchronized.wait()
+        return {}
+
+    async def run() -> list[tuple[int, ...]]:
+        server = NodeListServer(conf(1, 1, 2, 3), tmp_path / "key", "c", lambda _: (1, 2), read_addresses)
+        with socket.socket() as probe:
+            probe.bind((ADDRESS, 0))
+            port: int = probe.getsockname()[1]
+        await server.listen(ADDRESS, port)
+        ask = partial(query_node_lists, [("n1", ADDRESS)], port, "c", tmp_path / "key", REPLY_S_MAX)
+        try:
+            return [reply.ring for _ in range(2) for reply in (await asyncio.to_thread(ask)).peer_confs]
+        finally:
+            synchronized.set()
+            server.close()
+
+    assert asyncio.run(run()) == [(1, 2), (1, 2)]
 
 
 def conf(version: int, *nodes: int, fallback: bool = False) -> str:
