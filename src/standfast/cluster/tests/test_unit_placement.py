@@ -227,6 +227,16 @@ def test_both_leaders_move_for_their_follower():
     assert cluster.placed == {"db": 2, "ip": 2, "web": 2}
 
 
+def test_leaders_leave_a_node_to_which_another_leader_cannot_come():
+    rules = WITH_DB, '<colocate service="ip"/>', '<colocate service="log"/>'
+    cluster = ConstrainedCluster(define("db"), define("ip"), define("log"), define("web", *rules))
+    for name, node in (("web", "node3"), ("web", "node2"), ("log", "node1")):
+        change_ban(cluster.world, f"service:{name}", node)
+    assert cluster.placed == {"db": 1, "ip": 1, "log": 2}
+    change_ban(cluster.world, "service:web", "node3", is_cleared=True)
+    assert cluster.placed == {"db": 3, "ip": 3, "log": 3, "web": 3}
+
+
 def test_indirect_follower_moves_the_whole_chain():
     cluster = ConstrainedCluster(
         define("db"), define("app", WITH_DB), define("web", '<colocate service="app"/>')

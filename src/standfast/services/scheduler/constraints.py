@@ -334,15 +334,26 @@ class Constraints:
     ) -> set[NodeId]:
         """Return the nodes that would have all leaders of a follower.
 
-        A leader without a node may yet go anywhere, and one whose node cannot host the follower will move for it.
+        A leader without a node may yet go anywhere, and one will move if the follower or its other leaders cannot join it.
         """
         for rule in self._units[follower].leaders:
             if inside := group.intersection(self._index.targets.list_instances(rule.service, rule.role)):
                 nodes &= {nodeid for nodeid, members in placed.items() if not inside.isdisjoint(members)}
             elif claimed := self._find_claimed_nodes(rule, follower):
-                is_usable = any(self._can_host(follower, nodeid) for nodeid in claimed)
+                is_usable = any(self._can_gather(follower, nodeid, group) for nodeid in claimed)
                 nodes &= claimed if is_usable else self._find_move_targets(rule, nodes)
         return nodes
+
+    def _can_gather(self, follower: ServiceName, nodeid: NodeId, group: set[ServiceName]) -> bool:
+        """Return True if the node suits a follower, and its leaders outside `group` are there or could go there."""
+        if not self._can_host(follower, nodeid):
+            return False
+        for rule in self._units[follower].leaders:
+            if group.isdisjoint(self._index.targets.list_instances(rule.service, rule.role)):
+                claimed = self._find_claimed_nodes(rule, follower)
+                if claimed and nodeid not in claimed and not self._find_move_targets(rule, {nodeid}):
+                    return False
+        return True
 
     def _find_move_targets(self, rule: Constraint, nodes: set[NodeId]) -> set[NodeId]:
         """Return the nodes to which the rule's target could move for a follower."""
