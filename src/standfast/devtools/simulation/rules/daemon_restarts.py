@@ -46,6 +46,12 @@ def list_outcomes(history: Sequence[Step]) -> list[frozenset[str]]:
             case steps.PowerOff():
                 running = {key for key in running if key[1] != step.nodeid}
                 events.add(f"node {step.nodeid} lost power")
+                # It makes no difference whether a stop has ended just before the power loss.
+                events.update(
+                    f"{name} was interrupted on node {nodeid}"
+                    for name, nodeid in healthy
+                    if nodeid == step.nodeid
+                )
             case steps.BecameIdle() if outcomes:
                 outcomes[-1] = frozenset(step.facts) | events
             case steps.OperationsEnded():

@@ -21,7 +21,7 @@ def find_related(names: Iterable[ServiceName], configs: Iterable[Cluster]) -> se
 
 
 def find_affected(names: Iterable[ServiceName], configs: Iterable[Cluster]) -> set[ServiceName]:
-    """Like `find_related`, but a dependent does not affect what it only has to start after."""
+    """Like `find_related`, but a dependent does not affect what it only has to start after, on any node."""
     influences = [one for config in configs for one in _iter_influences(config.rm.services)]
     found = set(names)
     while reached := [targets for sources, targets in influences if sources & found and targets - found]:
@@ -66,4 +66,7 @@ def _iter_influences(services: tuple[Service, ...]) -> Iterator[tuple[set[Servic
     for service in services:
         rules = [rule for rule in service.rules if isinstance(rule, Constraint)]
         yield {service.depend or service.name, *(rule.service for rule in rules)}, {service.name}
-        yield {service.name}, {rule.service for rule in rules if rule.relation is not Relation.AFTER}
+        yield (
+            {service.name},
+            {rule.service for rule in rules if rule.relation is not Relation.AFTER or rule.local},
+        )
