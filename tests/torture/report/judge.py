@@ -20,7 +20,9 @@ UPDATE_S = 60.0  # how long after its submission a configuration may still move 
 Report = Mapping[str, Any]  # the output of standfast report --json
 
 # How the report names each injection as a root cause. A fault of one node can also cost the others their quorum.
-_NODE_FAULT = r"^{0} (was lost|lost power|stalled)|the daemon of {0} |lost quorum|no quorum"
+_NODE_FAULT = (
+    r"^{0} (was lost|lost power|stalled|stopped it while isolated)|the daemon of {0} |lost quorum|no quorum"
+)
 _CAUSES = {
     r"clusvcadm -[rRd] (\S+)|standfast service disable (\S+)": r"asked to (move|restart|disable) service:{0}\b",
     r"standfast drain (\S+)": "put {0} in standby",
