@@ -9,7 +9,7 @@ from itertools import cycle
 from random import Random
 
 import pytest
-from tests.postgresql.unfenced_faults import FAULTS, HALF_DEAD_FAULTS
+from tests.postgresql.unfenced_faults import FAULTS, HALF_DEAD_FAULTS, hang_data_disk
 from tests.postgresql.unfenced_lab import NODES, UnfencedLab, open_unfenced_lab
 from tests.processes.agents.ocf_cluster import MARKS
 
@@ -17,6 +17,7 @@ pytestmark = MARKS
 
 HALF_DEAD_FAILOVERS = int(os.environ.get("STANDFAST_FAILOVERS", "10"))  # for each seed
 ELECTION_S = 2.0  # about the time from the release of the old primary until its successor has a standby
+STOP_S = 5.0  # how long the cluster waits for the stop of a failed primary
 
 
 @pytest.mark.parametrize("seed", range(10))
@@ -40,18 +41,18 @@ def test_failovers_lose_no_row_and_leave_the_archive_intact(seed: int) -> None:
         site.check_backup(primary)
 
 
-def await_release(site: UnfencedLab, primary: str, witness: str) -> None:
-    def is_released() -> bool:
+def await_vacancy(site: UnfencedLab, primary: str, witness: str) -> None:
+    def is_vacant() -> bool:
         replicas = site.read_replicas(witness)
         return replicas is not None and replicas.primary != primary
 
-    site.wait_for(is_released, f"the release of {primary}")
+    site.wait_for(is_vacant, f"the failure of {primary}")
 
 
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("seed", range(10))
 def test_half_dead_primaries_are_replaced_and_lose_no_row(seed: int) -> None:
-    """Every other fault lasts until the virtual IP is served, and the rest end at a random moment of the election.
+    """Every other fault lasts until the virtual IP is served; the rest end at random during the stop or the election.
 
     The old primary may then keep its role, which does not count as a failover. No copy gets any help to rejoin.
     """
@@ -68,9 +69,9 @@ def test_half_dead_primaries_are_replaced_and_lose_no_row(seed: int) -> None:
                 f"{fault.__name__}: primary {primary}{', ends during the election' if ends_early else ''}"
             )
             with fault(site, primary):
-                await_release(site, primary, secondaries[0])
+                await_vacancy(site, primary, secondaries[0])
                 if ends_early:
-                    time.sleep(rng.uniform(0, ELECTION_S))
+                    time.sleep(rng.uniform(0, ELECTION_S + (STOP_S if fault is hang_data_disk else 0)))
                 else:
                     successor = site.await_writes(*secondaries)
                     site.await_writes(site.address)
