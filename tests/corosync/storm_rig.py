@@ -16,8 +16,8 @@ from tests.corosync.storm_audit import check_log, kinds_of, view_of
 from tests.support.daemon_calls import history_at, status_at
 from tests.support.waiting import WAIT_S_MAX, eventually
 
+from standfast.agents.network.address_claims import ANNOUNCER_NAME
 from standfast.agents.network.departure import RESETTER_NAME
-from standfast.agents.network.neighbours import ANNOUNCER_NAME
 from standfast.errors import StandfastError
 from standfast.lab import address_ownership, channel
 from standfast.lab.client_protocol import PowerState

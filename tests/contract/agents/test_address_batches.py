@@ -14,8 +14,8 @@ import pytest
 from tests.contract.agents.network import Cable
 from tests.support.waiting import eventually
 
+from standfast.agents.network.address_claims import ANNOUNCER_NAME
 from standfast.agents.network.departure import RESETTER_NAME
-from standfast.agents.network.neighbours import ANNOUNCER_NAME
 from standfast.cluster.services.floating_addresses import ConflictResponse
 from standfast.node.tests.test_runner_safety import A, Host, open_host
 

@@ -91,11 +91,14 @@ PROBING_PEER = """
 import sys
 from ipaddress import ip_address
 from standfast.agents.network.kernel_interfaces import interfaces
-from standfast.agents.network.neighbours import link_of
-with link_of(next(each for each in interfaces() if each.name == "eth0"), ip_address(sys.argv[1])) as link:
+from standfast.agents.network.address_claims import open_links, probe
+with open_links() as open_claim:
+    eth0 = next(each for each in interfaces() if each.name == "eth0")
+    claim = open_claim(eth0, ip_address(sys.argv[1]))
     print(flush=True)
     while True:
-        link.claimant()
+        claim.claimant = None
+        probe([claim])
 """
 
 

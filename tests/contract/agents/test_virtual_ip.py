@@ -12,8 +12,8 @@ from tests.contract.agents.network import Cable, Namespace
 from tests.support.releases import extract_release
 from tests.support.waiting import eventually
 
+from standfast.agents.network.address_claims import REPEAT_GAPS_MS
 from standfast.agents.network.arp_packets import ETHERTYPE_ARP
-from standfast.agents.network.neighbours import REPEAT_GAPS_MS
 
 VIP, VIP6, STALE = "10.1.4.150", "fd00:4::203", "02:00:00:00:00:99"
 HOLD_TAP = """

@@ -4,7 +4,9 @@ All addresses of one family on an interface share a raw socket, all share the wa
 all announcements. Needs CAP_NET_RAW. Source: RFC 5227.
 """
 
+import array
 import os
+import select
 import socket
 import struct
 import time
@@ -18,22 +20,40 @@ from standfast.agents.contract import Exit, OperationError
 from standfast.agents.network import arp_packets
 from standfast.agents.network.interfaces import Address, Interface
 from standfast.agents.network.kernel_interfaces import interfaces
-from standfast.agents.network.neighbours import (
-    _NEIGHBOUR_DISCOVERY_FILTER,
-    _PACKET_ADD_MEMBERSHIP,
-    _PACKET_MR_MULTICAST,
-    _REMOVAL_FILTER,
-    _SOL_PACKET,
-    ANNOUNCER_NAME,
-    CLAIM_WAIT_MS,
-    PROBE_GAP_MS,
-    _forwards_ipv6,
-    _receive_frames,
-    attach_filter,
-)
-from standfast.linux.netlink_messages import RTMGRP_IFADDR
+from standfast.linux.netlink_messages import RTM_DELADDR, RTMGRP_IFADDR
 
 SEND_S_MAX = 1.0  # how long a frame may wait for room in the socket's buffer
+# Differs from rgmanager: 40 ms instead of a ping of 2 s, because every machine of a local link answers an ARP
+# request or a neighbour solicitation out of its kernel, far below this, and the service is down meanwhile.
+CLAIM_WAIT_MS = 40  # an answer to the probe within this time is a collision
+PROBE_GAP_MS = 15  # until the probe is sent again
+# Between the announcements after a start: 5 s in all.
+REPEAT_GAPS_MS = (20, 180, 800, 1000, 1000, 1000, 1000)
+ANNOUNCER_NAME = "vip-announcer"  # the process that sends them, as ps shows it
+
+FilterSteps = tuple[tuple[int, int, int, int], ...]
+"""A socket filter. Each step has a code, the jumps if true and if false, and an operand."""
+
+_LATE_FRAMES_MAX = 2000  # read after the deadline; not a time limit, as a busy machine can stall the agent
+_SO_ATTACH_FILTER = 26
+_SOL_PACKET = 263
+_PACKET_ADD_MEMBERSHIP = 1
+_PACKET_MR_MULTICAST = 0
+_NEIGHBOUR_DISCOVERY_FILTER = (
+    (0x30, 0, 0, 20),  # load the byte "next header" of IPv6
+    (0x15, 0, 4, 58),  # not ICMPv6: drop
+    (0x30, 0, 0, 54),  # load the ICMPv6 type
+    (0x35, 0, 2, 135),  # below a solicitation: drop
+    (0x25, 1, 0, 136),  # above an advertisement: drop
+    (0x06, 0, 0, 2048),  # pass
+    (0x06, 0, 0, 0),  # drop
+)
+_REMOVAL_FILTER = (
+    (0x28, 0, 0, 4),  # load the type of a netlink message
+    (0x15, 0, 1, socket.htons(RTM_DELADDR)),  # not the removal of an address: drop
+    (0x06, 0, 0, 2048),  # pass
+    (0x06, 0, 0, 0),  # drop
+)
 
 
 class Claim:
@@ -94,7 +114,9 @@ def open_links() -> Iterator[OpenClaim]:
 def probe(claims: Sequence[Claim]) -> None:
     """Ask twice who has each address, and set `claimant` or `error`. Each address gets at least CLAIM_WAIT_MS.
 
-    The probe ends early if the first address is not free, because the others are not added without it.
+    This is duplicate address detection, so it is only for addresses that this node is about to add: a machine that is
+    testing the same address gives it up, and counts as a claimant. The probe ends early if the first address is not
+    free, because the others are not added without it.
     """
     by_link: dict[socket.socket, list[Claim]] = {}
     for claim in claims:
@@ -158,7 +180,7 @@ def _explain_error(interface: Interface, address: Address, error: OSError) -> Op
 def _read_answers(claims: Sequence[Claim], deadline_s: float) -> None:
     """Note the conflicts that arrive before the deadline on the link that these claims share."""
     try:
-        for frame in _receive_frames(claims[0].link, deadline_s):
+        for frame in receive_frames(claims[0].link, deadline_s):
             for claim in claims:
                 if claim.packed in frame:
                     claim.claimant = claim.claimant or claim.find_conflict(frame)
@@ -186,6 +208,33 @@ def _await_removal(removals: socket.socket, claims: Sequence[Claim], deadline_s:
     """Wait until the deadline, or until the kernel has reported the removal of every address."""
     left = {claim.packed for claim in claims}
     with suppress(OSError):  # the queue of messages has overflowed
-        for message in _receive_frames(removals, deadline_s):
+        for message in receive_frames(removals, deadline_s):
             if not (left := {packed for packed in left if packed not in message}):
                 return
+
+
+def _forwards_ipv6(interface: Interface) -> bool:
+    """Return whether the kernel calls itself a router in its own advertisements on an interface."""
+    try:
+        return Path("/proc/sys/net/ipv6/conf", interface.name, "forwarding").read_text().strip() != "0"
+    except OSError:
+        return False
+
+
+def receive_frames(link: socket.socket, deadline_s: float) -> Iterator[bytes]:
+    """Yield the frames that arrive before the deadline, those already waiting included even when it has passed."""
+    late = 0
+    while late < _LATE_FRAMES_MAX:
+        left_s = deadline_s - time.monotonic()
+        late += left_s <= 0
+        if not select.select([link], [], [], max(0.0, left_s))[0]:
+            return
+        with suppress(BlockingIOError):
+            yield link.recv(2048)
+
+
+def attach_filter(link: socket.socket, steps: FilterSteps) -> None:
+    """Let the kernel drop what a filter rejects, so that other traffic cannot crowd out the awaited message."""
+    program = array.array("B", b"".join(struct.pack("HBBI", *step) for step in steps))
+    at, _bytes = program.buffer_info()
+    link.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("HP", len(steps), at))

@@ -105,7 +105,8 @@ def _probe_addresses(wanted: tuple[tuple[Interface, Address], ...]) -> dict[Addr
     def ask(interface: Interface, address: Address) -> None:
         try:
             with link_of(interface, address) as link:
-                find_holder = getattr(link, "find_holder", link.claimant)  # protocol 2 lacks the former
+                # The modules of earlier releases have only the latter.
+                find_holder = getattr(link, "find_holder" if hasattr(link, "find_holder") else "claimant")
                 answers = (find_holder() for _ in range(ROUNDS))
                 found[address] = next((answer for answer in answers if answer), "")
         except OperationError:

@@ -14,9 +14,9 @@ from ipaddress import ip_address
 from pathlib import Path
 
 from standfast.agents.network import arp_packets, tcp_resets
+from standfast.agents.network.address_claims import FilterSteps, attach_filter
 from standfast.agents.network.bulk_changes import try_destroying_sockets
 from standfast.agents.network.interfaces import Address, Interface
-from standfast.agents.network.neighbours import FilterSteps, attach_filter
 from standfast.linux.netlink_messages import RTM_NEWADDR, RTMGRP_IFADDR, parse_local_address, parse_messages
 
 RESET_S_MAX = 3.0  # longer than a switchover; afterwards the address is simply absent

@@ -25,7 +25,14 @@ from msgspec import Struct
 from standfast.agents import contract
 from standfast.agents.network import loopback_claims
 from standfast.agents.network.address_calls import AddressCall, read_companions, report_begun, report_results
-from standfast.agents.network.address_claims import Claim, OpenClaim, announce, open_links, probe
+from standfast.agents.network.address_claims import (
+    REPEAT_GAPS_MS,
+    Claim,
+    OpenClaim,
+    announce,
+    open_links,
+    probe,
+)
 from standfast.agents.network.bulk_changes import try_adding_addresses, try_removing_addresses
 from standfast.agents.network.departure import is_balanced, reset_clients
 from standfast.agents.network.interfaces import (
@@ -39,7 +46,6 @@ from standfast.agents.network.interfaces import (
 )
 from standfast.agents.network.iproute import add_address, remove_address
 from standfast.agents.network.kernel_interfaces import interfaces
-from standfast.agents.network.neighbours import REPEAT_GAPS_MS
 from standfast.linux.waiting import pause, poll, wait_until
 from standfast.this_machine.own_configuration import (
     is_primary_address,

@@ -45,14 +45,6 @@ def remove_address(interface: Interface, address: Address, prefix: int) -> None:
     _run_ip("address", "del", f"{address}/{prefix}", "dev", interface.name)
 
 
-def destroy_sockets(address: Address) -> None:
-    """Reset the TCP connections of a local address. The kernel needs CONFIG_INET_DIAG_DESTROY for that."""
-    source = str(address) if address.version == 4 else f"[{address}]"
-    run_program(
-        ("ss", "-KHtn", "state", "connected", "src", source), package="iproute2", limit_s=SS_RUN_S_MAX
-    )
-
-
 def _run_ip(*arguments: str) -> bytes:
     """Run `ip` and return what it printed."""
     shown = " ".join(("ip", *arguments))

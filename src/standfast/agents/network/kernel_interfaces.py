@@ -10,7 +10,7 @@ import struct
 import sys
 
 from standfast.agents.contract import Exit, OperationError
-from standfast.agents.network.interfaces import Address, Interface, InterfaceAddress, mark_lost_uplinks
+from standfast.agents.network.interfaces import Interface, InterfaceAddress, mark_lost_uplinks
 from standfast.linux.netlink_messages import (
     ADDRESS,
     HEADER,
@@ -64,20 +64,6 @@ def interfaces() -> tuple[Interface, ...]:
     latest = {LINK.unpack_from(body)[2]: body for body in links}
     return mark_lost_uplinks(
         tuple(_decode_interface(body, tuple(addresses.get(index, ()))) for index, body in latest.items())
-    )
-
-
-def is_assigned(interface: Interface, address: Address) -> bool:
-    """Return whether an interface has an address now, without decoding all others. Raises OSError."""
-    with _open_rtnetlink() as kernel:
-        kernel.settimeout(ANSWER_S_MAX)
-        listed = _request_netlink_dump(kernel, RTM_GETADDR, bytes(ADDRESS.size), RTMGRP_IFADDR)
-    packed = address.packed
-    return any(
-        packed in body
-        and ADDRESS.unpack_from(body)[4] == interface.index
-        and parse_local_address(body) == str(address)
-        for body in listed
     )
 
 

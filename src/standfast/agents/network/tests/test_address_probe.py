@@ -4,9 +4,9 @@ import socket
 import time
 from ipaddress import IPv4Address
 
+from standfast.agents.network.address_claims import CLAIM_WAIT_MS, Claim, probe
 from standfast.agents.network.arp_packets import build_arp_announcements, parse_mac
 from standfast.agents.network.interfaces import Interface
-from standfast.agents.network.neighbours import CLAIM_WAIT_MS, Link
 
 ADDRESS = IPv4Address("192.0.2.7")
 OWN, OTHER = "02:00:00:00:00:01", "02:00:00:00:00:02"
@@ -24,8 +24,10 @@ class HeldUp(socket.socket):
 def test_answer_that_waits_behind_others_is_heard_by_an_agent_that_was_held_up() -> None:
     near, far = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with HeldUp(fileno=near.detach()) as held_up, far:
-        link = Link(Interface(name="eth0", mac=OWN), ADDRESS, held_up)
-        assert link.claimant() is None
+        claim = Claim(Interface(name="eth0", mac=OWN), ADDRESS, held_up)
+        probe([claim])
+        assert claim.claimant is None
         for address in (ADDRESS + 1, ADDRESS + 2, ADDRESS):
             far.send(build_arp_announcements(parse_mac(OTHER), address)[0])
-        assert link.claimant() == OTHER
+        probe([claim])
+        assert claim.claimant == OTHER
