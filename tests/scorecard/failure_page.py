@@ -34,6 +34,7 @@ Each table shows one setup with the settings of its recipe: what a client sees o
 you must do besides repairing the cause.
 The *active node* is the one that serves the client, and a *standby* is any other. A time is the client's longest \
 wait for an answer.
+"No interruption" means less than a second.
 Anything wrong, such as the loss of an acknowledged write, is in bold. [Guarantees](../reference/guarantees.md) has \
 the rules behind these results.
 """
@@ -41,10 +42,11 @@ _METHOD = """\
 ## How this was measured
 
 `./run bench failures` in a source checkout measures all setups at the same time, and each failure once. This page \
-is generated from {runs}.
+is generated from the results of {runs}.
 
 - The nodes run systemd in namespaces of one machine, and boot in seconds. Each has one link for the cluster and \
 one for the clients. A node that is fenced or reset stays down until the repair.
+- The fence device, the watchdogs and the disks are simulated.
 - The client is outside the cluster. It connects five times a second, and gives up after 0.5 s without a connection \
 or 1 s without an answer, so times are accurate to about a second.
 - A failure lasts until another node serves the client. If the same node keeps serving, it lasts 15 to 50 s, so a \
@@ -62,14 +64,14 @@ primary the virtual IP, which adds about a second.
 def render_page(runs: Sequence[Run]) -> str:
     """Return the page. It has every cell of the table, measured or not."""
     outcomes = {cell.key: cell.outcome for run in runs for cell in run.cells if cell.outcome}
-    sources = " and ".join(f"a run of commit {run.commit} on {run.date}, with {run.machine}" for run in runs)
+    sources = dict.fromkeys(f"commit {run.commit} on {run.date}, with {run.machine}" for run in runs)
     parts = [
         "# What happens when something fails\n",
         *_list_warnings(runs, outcomes),
         _INTRODUCTION,
         *(_render_setup(setup, outcomes) for setup in SETUPS),
         _render_wins(outcomes),
-        _METHOD.format(runs=sources),
+        _METHOD.format(runs="; ".join(sources)),
     ]
     return "\n".join(parts)
 
