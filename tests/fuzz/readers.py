@@ -61,7 +61,7 @@ from standfast.ricci.old.client_connection import SILENCE_S
 from standfast.ricci.old.document import Tag, serialize_document
 from standfast.this_machine import agent_files
 from standfast.this_machine.parameter_rules import RULES, find_invalid_values
-from standfast.wire import agent_calls, client_reachability
+from standfast.wire import address_batch, agent_calls, client_reachability
 from standfast.wire.control import protocol as control
 from standfast.wire.control import support
 from standfast.wire.ledger import LedgerLine
@@ -224,6 +224,14 @@ READERS = (
         sound=made(agent_calls.Request | agent_calls.Answer),
         read=plain(reading.agent_servers_packets),
         covers=("wire/agent_calls.py:decode_request", "wire/agent_calls.py:decode_answer"),
+    ),
+    Reader(
+        name="the other addresses of an `ip` agent's run, and its reports on them",
+        writer="the node's daemon, and that agent",
+        bytes_max=address_batch.REQUEST_BYTES_MAX,
+        sound=made(tuple[dict[str, str], ...]) | made(address_batch.Report),
+        read=plain(reading.address_companions),
+        covers=("wire/address_batch.py:decode_companions", "wire/address_batch.py:extract_reports"),
     ),
     Reader(
         name="cluster.conf",

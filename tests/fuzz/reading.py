@@ -37,7 +37,7 @@ from standfast.node.corosync import node_list_server, node_list_sharing
 from standfast.node.files.record_reader import RecordReader
 from standfast.node.services import trees
 from standfast.node.startstop import daemon_call
-from standfast.wire import agent_calls
+from standfast.wire import address_batch, agent_calls
 from standfast.wire.control.protocol import GetStatus, encode_call
 
 BOOT = BootId("boot-1")
@@ -140,6 +140,13 @@ def sequencers_frames(data: bytes) -> object:
 def agent_servers_packets(data: bytes) -> object:
     """Both sides of the socket between the daemon and the server of its agents."""
     return _all_of(data, agent_calls.decode_request, agent_calls.decode_answer)
+
+
+def address_companions(data: bytes) -> object:
+    """The input and the output of an `ip` agent that handles several addresses."""
+    text = data.decode(errors="replace")
+    reports, _ = address_batch.extract_reports(address_batch.REPORT_PREFIX + text)
+    return reports or _all_of(data, lambda _: address_batch.decode_companions(text))
 
 
 def labs_words(data: bytes) -> object:

@@ -70,6 +70,8 @@ KERNELS = {
     "node/files/boot_and_epoch.py:read_boot_id",
     "node/agents/memory_privilege.py:_oom_score",
     "node/watchdog.py:_read_sysfs",
+    "node/services/address_conflicts.py:_read_arp_table",
+    "node/services/address_lifetimes.py:_promote_secondaries",
 }
 """Functions of the daemon that read files of the kernel as a whole."""
 
