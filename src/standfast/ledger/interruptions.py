@@ -269,6 +269,8 @@ class _OutageTracker:
             killed = self._expelled.pop(line.subject, None)
             if killed is not None and killed.source == known.node and killed.from_ms > watched_ms - MISSED_MS:
                 # The node returned unfenced, and its new daemon has found what the previous one killed.
+                # Without quorum, the others may have logged the loss long after the kill.
+                killed = replace(killed, unsure_ms=max(0, killed.from_ms - watched_ms))
                 return mark_interrupted(ServiceDown(killed), line)
             unsure_ms = max(unsure_ms, begun.from_ms - watched_ms)
         return replace(down, begun=replace(begun, unsure_ms=unsure_ms))

@@ -218,18 +218,18 @@ def test_replaced_parts_are_traced_to_the_nearest_activation(first_s, second_s, 
     assert cause == f"cluster.conf changed from version {versions}"
 
 
-@pytest.mark.parametrize(("failed_s", "begun_s"), [(38.3, 10), (100, 100)])
-def test_first_check_after_an_unfenced_return_finds_what_was_killed(failed_s, begun_s) -> None:
+@pytest.mark.parametrize(("failed_s", "begun_s", "unsure_s"), [(38.3, 10, 1), (100, 100, 0)])
+def test_first_check_after_an_unfenced_return_finds_what_was_killed(failed_s, begun_s, unsure_s) -> None:
     reason = encode_reason(ReasonCode.KILLED(node="vapp2"))
     failure = {"node": "vapp1", "cause": Cause(CauseKind.FAILURE, DB)}
     assert spans(
         RUNS,
         (10, "member.lost", "vapp1", {"reason": reason, "has_fields": True}),
-        own(37.5, DAEMON_STARTED, "vapp1", "vapp1", took_ms=27_400),
+        own(37.5, DAEMON_STARTED, "vapp1", "vapp1", took_ms=28_500),
         (38, "member.online", "vapp1", {}),
         (failed_s, "service.recoverable", DB, failure),
         started(101, DB, "vapp1"),
-    ) == [(begun_s, 101, 0)]
+    ) == [(begun_s, 101, unsure_s)]
 
 
 def test_start_that_the_others_hear_of_later_ended_when_its_node_says() -> None:
