@@ -5,7 +5,8 @@ administrator can free space.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Iterator
+from contextlib import contextmanager
 
 from msgspec.structs import replace
 
@@ -30,6 +31,8 @@ from standfast.resources.walk import (
 
 # retry interval even on a full disk, since the failure may have another cause
 TRY_AGAIN_MS = 600_000
+# A full disk answers at once. A hung one would delay the recovery by two timeouts of its monitor.
+DISK_CHECK_S_MAX = 10.0
 
 _NAMED_REASONS = frozenset(range(2, 7))  # exit codes that name another cause, such as "not installed"
 
@@ -176,12 +179,10 @@ class DiskSpaceWait:
         disks = find_required_file_systems(root, key)
         if not disks:
             return ""
-        checked = await self._execute_walk(
-            root,
-            begin_status_walk(root, restrict_schedule(build_probe_schedule(root), disks), 0, started),
-            cancel,
-        )
-        return self._full_disk(self._service, disks) if checked.ok else ""
+        check = begin_status_walk(root, restrict_schedule(build_probe_schedule(root), disks), 0, started)
+        with _cancel_after(DISK_CHECK_S_MAX, cancel) as give_up:
+            checked = await self._execute_walk(root, check, give_up)
+        return self._full_disk(self._service, disks) if checked.ok and not checked.cancelled else ""
 
     async def _restart_waiting(
         self, root: ResourceNode, started: tuple[ResourceKey, ...], cancel: asyncio.Future[None], now_ms: int
@@ -202,3 +203,22 @@ class DiskSpaceWait:
         if start_result.cancelled:
             return start_result.outcome
         return await self.handle_failed_start(root, start_result, cancel, now_ms)
+
+
+@contextmanager
+def _cancel_after(limit_s: float, cancel: asyncio.Future[None]) -> Iterator[asyncio.Future[None]]:
+    """Yield a future that is done after `limit_s`, or as soon as `cancel` is."""
+    loop = asyncio.get_running_loop()
+    limited: asyncio.Future[None] = loop.create_future()
+
+    def finish(_: object = None) -> None:
+        if not limited.done():
+            limited.set_result(None)
+
+    timer = loop.call_later(limit_s, finish)
+    cancel.add_done_callback(finish)
+    try:
+        yield cancel if cancel.done() else limited
+    finally:
+        timer.cancel()
+        cancel.remove_done_callback(finish)
