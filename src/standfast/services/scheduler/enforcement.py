@@ -116,6 +116,8 @@ def propose_preferred_move(
     if not nodes or constraints.has_moving_target(record.name) or not is_dependency_met(service, placement):
         return None
     here, *others = evaluate_nodes(service, record, placement, (record.owner, *nodes))
+    if here.fit.refusal is not None:
+        return None  # its own node has no rank to compare with; whether it must leave is decided elsewhere
     if not_ready := [v.nodeid for v in others if v.is_last_resort]:
         # Otherwise a result that comes and goes would decide when the service is interrupted.
         return _keep_placement(record, tuple(sorted((*passed_over, *not_ready))))
