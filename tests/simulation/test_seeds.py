@@ -105,6 +105,16 @@ def test_restart_of_all_daemons_changes_no_outcome(seed: int) -> None:
     assert run_seed(seed, ScenarioFamily.OPERATIONS).violations == ()
 
 
+@pytest.mark.parametrize(
+    "seed",
+    [1106000023, 1106000031],
+    ids=["preference on a refused node", "second primary and a starting copy"],
+)
+@pytest.mark.long
+def test_operations_seed_that_once_failed_breaks_no_rule(seed: int) -> None:
+    assert run_seed(seed, ScenarioFamily.OPERATIONS).violations == ()
+
+
 @pytest.mark.parametrize("seed", [157, 337, 576, 727, 1233])
 def test_start_interrupted_by_a_forced_stop_a_crash_or_an_update_is_repeated(seed: int) -> None:
     assert find_structure_violations(seed) == ()

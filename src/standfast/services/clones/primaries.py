@@ -93,11 +93,14 @@ def find_promotion_obstacle(primary: ServiceRecord, context: SchedulerContext) -
     """Return why no copy may be promoted now, or NO_REASON.
 
     A copy that has failed or is out of reach may act as a primary, and one that is starting may have the newest data,
-    unless a primary has served since its start began. A switchover can wait, and so waits for that one too.
+    unless a primary has served since its start began. A switchover can wait, and so waits for that one too. So
+    does a promotion while another primary of the clone serves.
     With requires="quorum", the election itself rules out that a copy whose stop is stuck acknowledges a write.
     """
     counts, reachable = get_counts(context.placement), context.reachable
     obstacle = NO_REASON
+    roles = counts.targets.list_records(counts.get_record, get_configured_name(primary.name), Role.PRIMARY)
+    is_urgent = primary.owner is None and all(role.state is not ServiceState.STARTED for role in roles)
     for copy in counts.targets.list_records(counts.get_record, get_configured_name(primary.name), Role.ANY):
         for nodeid in copy.may_run_on if copy.owner is None else (copy.owner,):
             if nodeid in context.placement.stuck_hosts.get(primary.name, ()):
@@ -110,7 +113,7 @@ def find_promotion_obstacle(primary: ServiceRecord, context: SchedulerContext) -
             ):
                 return ReasonCode.PROMOTION_BLOCKED(service=copy.name)
             is_settled = copy.state in (ServiceState.STARTED, ServiceState.STOPPING)
-            if nodeid not in reachable or not (is_settled or (copy.joins_primary and primary.owner is None)):
+            if nodeid not in reachable or not (is_settled or (copy.joins_primary and is_urgent)):
                 obstacle = obstacle or ReasonCode.PROMOTION_AWAITS_COPY(node=node)
             if _predates_primaries(copy, context.placement):
                 obstacle = obstacle or ReasonCode.PROMOTION_AWAITS_COPY(node=node)
