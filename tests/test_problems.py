@@ -21,7 +21,7 @@ from standfast.fencing.device_checks import CheckReport
 from standfast.fencing.device_failures import DeviceFailure
 from standfast.node.control.local_status import add_local_node_notes
 from standfast.wire.bans import Ban, build_ban_write
-from standfast.wire.control.fencing import FencePath, Proof
+from standfast.wire.control.fencing import FencePath, PathReport, Proof
 from standfast.wire.control.protocol import Status
 from standfast.wire.control.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 from standfast.wire.health import Severity, WarningFields
@@ -239,6 +239,15 @@ def test_last_member_is_not_told_to_check_its_own_fence_device():
     assert [one.key for one in find_unproven_fencing(report)] == ["fencing:unchecked"] * 3
     nodes = tuple(replace(node, member=node.name == "node1") for node in report.nodes)
     assert not list(find_unproven_fencing(replace(report, members=(1,), nodes=nodes)))
+
+
+@pytest.mark.parametrize(("agent", "hints"), [("fence_ipmilan", 1), ("fence_watchdog", 0)])
+def test_drill_is_not_advised_for_a_watchdog_without_a_lease(agent, hints):
+    report = build_fence_report(play().world.machines[1].daemon, (), 0)
+    path = FencePath(victim=2, method="m", device="device", agent=agent, proof=Proof.UNPROVEN)
+    checked = PathReport(by="node1", victim="node2", at_s=0, path=path)
+    problems = find_unproven_fencing(replace(report, paths=(checked,)))
+    assert sum("drill" in problem.cure for problem in problems) == hints
 
 
 def test_failed_fencing_overrides_a_successful_check():

@@ -5,6 +5,7 @@ from functools import cache
 import pytest
 from msgspec.structs import replace
 
+from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.replicas.requests import apply_replica_request
 from standfast.cluster.replication.feature_level import find_required_feature_level
@@ -16,6 +17,7 @@ from standfast.devtools.simulation.faults.fault import Ask, Crash, EraseDisk, Po
 from standfast.devtools.simulation.run import run_world
 from standfast.devtools.simulation.scenario import Scenario, Scheduled
 from standfast.devtools.simulation.world import World
+from standfast.services.state.record import Flag
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.operations import Operation
 from standfast.wire.reasons import NO_REASON, ReasonCode
@@ -130,6 +132,22 @@ def test_answer_waits_for_the_disks_only_if_the_record_has_changed(action):
     refused, accepted = (declare(state).outcomes[-1] for state in sample_states(2))
     assert not should_store_request(request, refused)
     assert should_store_request(request, accepted) is (action is not ReplicaAction.RESEED)
+
+
+@pytest.mark.parametrize("flags", [0, int(Flag.FROZEN)])
+def test_status_names_a_reseed_that_waits_for_an_unfreeze(flags):
+    state = sample_states(2)[0]
+    (standby,) = (copy for copy in list_replica_statuses(state)[0].copies if not copy.is_primary)
+    name = f"copy:s0@{standby.node}"
+    services = tuple(
+        replace(record, flags=flags) if record.name == name else record for record in state.services
+    )
+    change = ChangeReplica(
+        action=ReplicaAction.RESEED, service=NAME, node=standby.node, data_id=standby.report.data_id
+    )
+    request = ReplicaRequest(id="reseed", asked_by=2, change=change)
+    state = apply_replica_request(replace(state, services=services, requests=(request,)), request)
+    assert (f"standfast service unfreeze '{name}'" in list_replica_statuses(state)[0].text) == bool(flags)
 
 
 def test_declaration_is_refused_while_a_primary_runs():

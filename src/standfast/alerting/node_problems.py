@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from standfast.alerting.problem_builder import add_effects, format_names
 from standfast.alerting.service_problems import NodeEffect
+from standfast.conf.fencing.fence_agent_quirks import WATCHDOG
 from standfast.wire.control.fencing import FenceReport, Proof
 from standfast.wire.control.protocol import NodeState, NodeStatus, Status
 from standfast.wire.health import (
@@ -81,6 +82,8 @@ def find_unproven_fencing(fencing: FenceReport) -> Iterator[Problem]:
     """Yield a problem for each member whose fencing is not configured or not known to work."""
     proven = {path.victim for path in fencing.paths if path.path.proof is not Proof.UNPROVEN}
     checked = {path.victim for path in fencing.paths}
+    # A drill that can prove a watchdog has its own hint. One without a lease would fail the drill.
+    drillable = {path.victim for path in fencing.paths if path.path.agent != WATCHDOG}
     for node in fencing.nodes if len(fencing.nodes) > 1 else ():
         if node.victim or node.is_exempt:
             continue
@@ -126,7 +129,7 @@ def find_unproven_fencing(fencing: FenceReport) -> Iterator[Problem]:
                 cure=("standfast", "fence", "check"),
                 remedy=Remedy(RemedyOperation.CHECK_FENCING.value),
             )
-        elif node.name in checked - proven and node.how == "none":
+        elif node.name in drillable - proven and node.how == "none":
             yield replace(
                 base,
                 text=f"the fence device of {node.name} has not been verified to power off the correct node",

@@ -79,6 +79,7 @@ def _build_status(state: ClusterState, view: CloneView) -> ReplicaStatus:
             f", but none follows if the primary cannot be stopped: {limit}; "
             f"fix the cause, then run: {format_service_command('cleanup', view.name)}"
         )
+    text += _describe_frozen_reseeds(replicas, view)
     own = reports.get(primary or "", ReplicaReport())
     successors = [reports[copy.node] for copy in present if copy.node != primary]
     unprotected = list_lost_slots(own, successors) if successors else own.slots
@@ -122,6 +123,16 @@ def _describe_wait(state: ClusterState, replicas: ReplicaSet, view: CloneView) -
     if view.is_promoted:
         return ""
     return str(replicas.obstacle) or f"no copy is promoted; see: standfast why {view.name.partition(':')[2]}"
+
+
+def _describe_frozen_reseeds(replicas: ReplicaSet, view: CloneView) -> str:
+    """Return a remark on each copy that no longer counts as a standby, although its reseed cannot begin."""
+    copies = (view.copies.get(discard.node) for discard in replicas.discards)
+    return "".join(
+        f"; {copy.name} cannot take over until its reseed, which waits for: {format_service_command('unfreeze', copy.name)}"
+        for copy in copies
+        if copy is not None and copy.frozen
+    )
 
 
 def _describe_blocked_writes(
