@@ -363,6 +363,16 @@ def majority_of_new_nodes(case):
     return fence_after_lost_membership(history.add(steps.DaemonDown, lost) if lost else history)
 
 
+@exemption("S8", inside=[(True, 100)], outside=[(False, 100), (True, 6_000)])
+def fencing_delayed_by_a_pause(case):
+    is_down_before_pause, delay_ms = case
+    crash, pause = event(steps.DaemonDown, 3), event(steps.MachineSuspended, 1)
+    history = History().then(IDLE, *((crash, pause) if is_down_before_pause else (pause, crash))).join(3)
+    return history.then(wait(12_000), event(steps.MachineResumed, 1), wait(delay_ms)).add(
+        steps.FenceBegan, 1, 3
+    )
+
+
 @exemption("S8", inside=["votes"], outside=["kill"])
 def membership_after_changed_votes(operation):
     return fence_after_lost_membership(History().ask(operation))

@@ -26,6 +26,7 @@ from standfast.conf.policy_model import AttributeRule, Constraint, OnFail, Relat
 from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.chronicle import ActualState, Step
 from standfast.devtools.simulation.rules.instances import Instance, InstanceRule, Instances, Key, make_key
+from standfast.devtools.simulation.rules.node_faults import RECOVERY_MS
 from standfast.devtools.simulation.rules.relations import (
     find_affected,
     find_dependents,
@@ -433,6 +434,10 @@ class NeedlessFencing(InstanceRule):
         self._plan: steps.PlanShown | None = None
         self._expelled: dict[ServiceName, NodeId] = {}  # the node that each service has had fenced
         self._is_fenced: set[ServiceName] = set()
+        self._faulty_at_pause: dict[
+            NodeId, set[NodeId]
+        ] = {}  # by paused node: the peers that it still takes for lost
+        self._resumed_ms: dict[NodeId, int] = {}
 
     def check_step(self, step: Step) -> Iterator[str]:
         """Check each fencing, and each decision to fence a member."""
@@ -455,12 +460,26 @@ class NeedlessFencing(InstanceRule):
                 for name in _list_changed(self._config, step.config) if self._config else ():
                     self._allow_fencing(name)
                 self._config = step.config
-            case steps.FenceBegan() if not self.instances.faults.is_faulty(step.victim, step.at_ms):
+            case steps.MachineSuspended():
+                nodes = (nodeid for nodeid, _ in self.instances.faults.setup.disks)
+                self._faulty_at_pause[step.nodeid] = {
+                    nodeid for nodeid in nodes if self.instances.faults.is_faulty(nodeid, step.at_ms)
+                }
+            case steps.MachineResumed():
+                self._resumed_ms[step.nodeid] = step.at_ms
+            case steps.FenceBegan() if not self._has_cause(step):
                 yield f"node {step.victim} is fenced without a cause"
             case steps.NodeExpelled():
                 yield from self._check_expulsion(get_configured_name(step.service), step.nodeid)
             case _:
                 pass
+
+    def _has_cause(self, step: steps.FenceBegan) -> bool:
+        """Return True if the victim is faulty, or was when a pause of the fencing node began that has just ended."""
+        has_just_resumed = step.at_ms < self._resumed_ms.get(step.nodeid, -inf) + RECOVERY_MS
+        return self.instances.faults.is_faulty(step.victim, step.at_ms) or (
+            has_just_resumed and step.victim in self._faulty_at_pause.get(step.nodeid, ())
+        )
 
     def _check_expulsion(self, name: ServiceName, nodeid: NodeId) -> Iterator[str]:
         if (name, nodeid) not in self._failed:
