@@ -36,6 +36,7 @@ nav:
       - operate/configuration.md
       - operate/maintenance.md
       - operate/monitoring.md
+      - operate/failures.md
       - operate/troubleshooting.md
       - operate/console.md
       - operate/security.md
