@@ -4,6 +4,7 @@ import io
 import re
 import shlex
 import subprocess
+from contextlib import suppress
 
 import pytest
 from tests.processes.daemon.rig import rig
@@ -163,8 +164,10 @@ def test_durable_write_fails_while_a_disk_does_not_store_it():
         first, second = cluster.nodes
         assert run_attribute(first, "set a 1") == (0, "")
         store = second.state_dir / "store.json"
-        store.unlink()
-        store.mkdir()
+        while not store.is_dir():  # the daemon may write the file again in between
+            store.unlink(missing_ok=True)
+            with suppress(FileExistsError):
+                store.mkdir()
         for _ in range(2):  # also when the value is already in effect
             assert call(first, "crm_attribute -l forever -n a -v 2") == 102
         store.rmdir()
