@@ -229,6 +229,11 @@ CASES = (
         "ip address=10.2.0.9",
         'not-ready: .*"x0" is down; .*',
     ),
+    (
+        "ip link add y0 type veth peer y1; for i in y0 y1; do ip link set $i up; ip a add fe80::9/64 dev $i; done",
+        "ip address=fe80::1%y1/64",
+        "ready",
+    ),
     (":", "route destination=10.3.0.0/24 device=gone", 'not-ready: interface "gone" is missing or down'),
     (":", f"podman image={podman_host.IMAGE}", "ready"),
     (":", "podman image=localhost/gone", 'not-ready: the image "localhost/gone" is missing'),

@@ -23,6 +23,7 @@ from standfast.agents.network.lvs_table import VirtualServer
 from standfast.agents.readiness.inspection import Batch, Inspection, get_instance_name
 from standfast.agents.readiness.programs import require_command, require_installed, require_kernel_module
 from standfast.agents.readiness.servers import require_server_program
+from standfast.conf.syntax.values import parse_zone
 from standfast.linux import process_table
 from standfast.resources.real_servers import parse_servers
 from standfast.resources.value_rules import check_command
@@ -44,7 +45,7 @@ def check_virtual_ip(check: Inspection) -> None:
     wanted = VirtualIpConfig(
         address=address,
         prefix=prefix,
-        interface=check.get("prefer_interface") or None,
+        interface=parse_zone(check.get("address")) or check.get("prefer_interface") or None,
         monitors_link=not is_false_value(check.get("monitor_link")),
     )
     known = check.batch.look_up(interfaces)
