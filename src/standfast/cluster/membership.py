@@ -42,7 +42,7 @@ from standfast.services.instance_index import (
     resolve_instance_definitions,
 )
 from standfast.services.state import transitions
-from standfast.services.state.failed_nodes import forget_departed_node
+from standfast.services.state.failed_nodes import allow_check_failover, forget_departed_node
 from standfast.services.state.handover import mark_joining_node_handovers
 from standfast.services.state.record import Flag, ServiceRecord, ServiceState, add_possible_host, is_guest
 from standfast.wire import protocol_versions
@@ -473,6 +473,9 @@ def apply_link_or_mount_change(state: ClusterState, member: Member, fingerprint:
     if state.protocol < protocol_versions.HEALTH_SINCE:
         return state
     state = replace_member(state, replace(member, links_and_mounts=fingerprint))
+    # The first report counts too, because a link may have been down since before the daemon started.
+    if member.links_and_mounts != fingerprint and state.protocol >= protocol_versions.LINK_FAILOVER_SINCE:
+        state = replace(state, services=tuple(allow_check_failover(s, member.nodeid) for s in state.services))
     if member.links_and_mounts in {"", fingerprint}:
         return state
     return replace(_retry_failed_starts(state), fence=fencing.cancel_retry_delays(state.fence, state.now_ms))

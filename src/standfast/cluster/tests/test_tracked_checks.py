@@ -2,6 +2,7 @@
 
 import pytest
 
+from standfast.cluster.participant_events import LinksAndMountsChecked
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 
 CHECKS = (
@@ -141,6 +142,25 @@ def test_start_that_keeps_failing_is_tried_again_only_for_the_next_failure_of_th
     cluster.write(1, "proxy", "1")
     cluster.tell("works service:vip")
     cluster.write(1, "proxy", "0")
+    assert cluster.placed == {"vip": 2}
+
+
+@for_each_recipe
+def test_failed_failover_is_repeated_once_for_each_link_change_of_its_target(recipe):
+    def change_links(node, seen):
+        cluster.world.feed(cluster.world.machines[node], LinksAndMountsChecked(seen=seen))
+        cluster.world.settle()
+
+    cluster = start_cluster(recipe)
+    cluster.write(3, "proxy", "0")
+    cluster.tell("start_fails service:vip 2")
+    cluster.write(1, "proxy", "0")
+    change_links(2, "down")
+    generation = get_generation(cluster)
+    cluster.tell("works service:vip", "time 600000")
+    change_links(3, "up")
+    assert (cluster.placed, get_generation(cluster)) == ({"vip": 1}, generation)
+    change_links(2, "up")
     assert cluster.placed == {"vip": 2}
 
 

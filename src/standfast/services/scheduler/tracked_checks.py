@@ -73,6 +73,7 @@ def has_failed_in_failover(record: ServiceRecord, nodeid: NodeId) -> bool:
     """Return True if the service has failed on a healthier node since the check began to fail on its own.
 
     A failure puts the node into `passed_over`, which keeps it only while it is the better node. An older failure
-    therefore prevents no failover, and a lasting one does not interrupt the service again and again.
+    therefore prevents no failover, and a lasting one does not interrupt the service again and again. A change of
+    the node's links or mounts allows one more attempt (`allow_check_failover`).
     """
     return nodeid in record.passed_over and has_failed_attempt(record, nodeid)

@@ -94,6 +94,16 @@ def forget_departed_node(record: ServiceRecord, nodeid: NodeId) -> ServiceRecord
     return replace(_remove_failure(record, nodeid), attempted_on=attempts)
 
 
+def allow_check_failover(record: ServiceRecord, nodeid: NodeId) -> ServiceRecord:
+    """Let a failed health check move the instance to a node where it has failed, after a possible repair of that node.
+
+    The failed attempt stays recorded, so the instance still interrupts nothing healthy in order to run there.
+    """
+    if not has_failed_attempt(record, nodeid):
+        return record
+    return replace(record, passed_over=_remove_node(record.passed_over, nodeid))
+
+
 def _list_new_failures(record: ServiceRecord, proposal: Start | FinishOperation) -> tuple[NodeId, ...]:
     """Return the nodes that the operation in progress has ruled out."""
     intent = record.intent

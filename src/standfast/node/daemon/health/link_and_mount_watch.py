@@ -1,23 +1,31 @@
-"""Watches for link and mount changes while a service cannot start on any node or fencing keeps failing.
+"""Watches for link changes, and for mount changes while a service cannot start on any node or fencing keeps failing.
 
 Source: netdevice(7) for the flags.
 """
 
 import asyncio
 import fcntl
+import os
 import socket
 import struct
+from pathlib import Path
 
 from standfast.checksums import compute_checksum
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import LinksAndMountsChecked
+from standfast.cluster.state import ClusterState
+from standfast.conf.model import Cluster, walk_resources
+from standfast.conf.syntax.values import parse_zone
 from standfast.linux.mount_table import list_mounts
+from standfast.node.daemon.exit_reason import ExitReason
 from standfast.node.daemon.participant_loop import EventDispatcher
 from standfast.node.daemon.subsystem import Subsystem
+from standfast.node.services.linkwatch import LinkWatch
+from standfast.services.identity_cache import cache_by_identity
 from standfast.services.work.reconcile import Phase
 
 POLL_S = 1.0
-PAUSE_S = 5.0  # minimum interval between reports, even if a link flaps
+PAUSE_S = 5.0  # minimum interval between reports that cause a retry, even if a link flaps
 _SIOCGIFFLAGS, _SIOCGIFADDR = 0x8913, 0x8915
 _IFF_RUNNING = 0x40
 _REQUEST = struct.Struct("16s24x")  # struct ifreq: the interface name and space for the result
@@ -30,45 +38,85 @@ class LinkAndMountWatch(Subsystem):
 
     def __init__(self, dispatcher: EventDispatcher) -> None:
         self._dispatcher = dispatcher
+        self._has_link_event = False
+        self._links = LinkWatch(self._note_link_event)
 
     async def run(self) -> None:
-        """Poll links and mounts until cancelled."""
+        """Poll links and mounts after a link event, and while a retry is pending, until cancelled.
+
+        A lost link is reported before a service fails for it. Otherwise a quick return would not count as a change.
+        """
         reported, before, again_at = "", "", 0.0
         loop = asyncio.get_running_loop()
+        self._links.start()
         while True:
             await asyncio.sleep(POLL_S)
-            if not _is_retry_pending(self._dispatcher.participant):
+            state = _get_state_if_idle(self._dispatcher.participant)
+            if state is None or not (self._has_link_event or _is_retry_pending(state)):
                 before = ""
                 continue
-            last_hash = hash_links_and_mounts()
+            last_hash = hash_links_and_mounts(_list_named_interfaces(state.config))
+            is_due = loop.time() >= again_at or not _is_retry_pending(state)
             # Require two equal samples, to ignore an agent's temporary mounts during a start attempt.
-            if last_hash == before and last_hash != reported and loop.time() >= again_at:
+            if last_hash == before and last_hash != reported and is_due:
                 reported, again_at = last_hash, loop.time() + PAUSE_S
                 self._dispatcher.dispatch(LinksAndMountsChecked(seen=last_hash))
+            self._has_link_event &= last_hash != reported
             before = last_hash
 
+    async def close(self, _exit_reason: ExitReason) -> None:
+        """Stop listening for link events."""
+        self._links.close()
 
-def _is_retry_pending(node: Participant) -> bool:
-    state = node.session.state
-    if state is None or any(work.phase not in _IDLE_PHASES for work in node.own_work.services):
-        return False
+    def _note_link_event(self, removed_addresses: frozenset[str] | None) -> None:
+        self._has_link_event |= removed_addresses is None
+
+
+def _get_state_if_idle(node: Participant) -> ClusterState | None:
+    is_idle = all(work.phase in _IDLE_PHASES for work in node.own_work.services)
+    return node.session.state if is_idle else None
+
+
+def _is_retry_pending(state: ClusterState) -> bool:
     has_failed_fencing = any(victim.attempts and victim.attempt is None for victim in state.fence.victims)
     return has_failed_fencing or any(service.retry_at_ms is not None for service in state.services)
 
 
-def hash_links_and_mounts() -> str:
-    """Return a hash of the mounted file systems and of the interfaces that have both an address and a link."""
+@cache_by_identity
+def _list_named_interfaces(config: Cluster) -> frozenset[str]:
+    """Return the interfaces that ip resources name. They need no address of their own."""
+    elements = walk_resources((*config.rm.resources, *(service.element for service in config.rm.services)))
+    return frozenset(
+        parse_zone(element.get("address") or "") or element.get("prefer_interface") or ""
+        for element in elements
+        if element.type == "ip"
+    )
+
+
+def hash_links_and_mounts(named: frozenset[str]) -> str:
+    """Return a hash of the mounted file systems, and of the interfaces that have a link and an address or are `named`."""
+    used = named | _list_ipv6_interfaces()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
-        links = sorted(name for _, name in socket.if_nameindex() if _has_link(sock, name))
+        names = (name for _, name in socket.if_nameindex())
+        links = sorted(name for name in names if _has_link(sock, name, needs_ipv4=name not in used))
     mounts = sorted(_list_storage_mounts())
     return compute_checksum(repr((links, mounts)).encode(), size=8)
 
 
-def _has_link(sock: socket.socket, name: str) -> bool:
+def _list_ipv6_interfaces() -> set[str]:
+    """Return the interfaces with an IPv6 address of global scope. A guest's interface has only a link-local one."""
+    try:
+        table = os.fsdecode(Path("/proc/net/if_inet6").read_bytes())
+    except OSError:  # IPv6 is disabled
+        return set()
+    return {fields[-1] for fields in map(str.split, table.splitlines()) if fields[3:4] == ["00"]}
+
+
+def _has_link(sock: socket.socket, name: str, *, needs_ipv4: bool) -> bool:
     request = _REQUEST.pack(name.encode())
     try:
-        # Fails without an address, as for a bridge port or a guest's interface.
-        fcntl.ioctl(sock, _SIOCGIFADDR, request)
+        if needs_ipv4:  # fails without an address, as for a bridge port or a guest's interface
+            fcntl.ioctl(sock, _SIOCGIFADDR, request)
         (flags,) = _FLAGS.unpack_from(fcntl.ioctl(sock, _SIOCGIFFLAGS, request))
     except OSError:
         return False
