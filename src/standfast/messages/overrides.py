@@ -83,7 +83,7 @@ def describe_outdated_leases(absent: Sequence[str]) -> Override:
     return Override(
         key="outdated-leases",
         state=f"{names} missed a change of the watchdog settings, and could get quorum from the quorum device, "
-        "so the earlier settings stay active on the running nodes",
+        "so any earlier settings stay active on the running nodes",
         promise=f"keep {names} off until the running nodes can be reached from there",
         risk=RUNS_TWICE,
         ending=f"to pass the change on, run: standfast node start {absent[0]}",

@@ -1,11 +1,14 @@
-"""Remembers which absent nodes still assume watchdog settings that the members have changed or removed.
+"""Remembers which absent nodes still assume watchdog settings that the members have changed since.
 
 Without a quorum device, every quorum contains a node that has the latest configuration. With one, a node that missed an
 update can start alone, and then fences the others by waiting as long as its own file says.
 
 For example, vapp2 is stopped, and vapp1 disables its watchdog. Later vapp1 loses its network and hangs, and vapp2 boots.
 It waits for a reset that never comes. So a running member keeps its earlier lease until every node is back
-(fence_lease.py). That does not survive its reboot, so the operator must also keep the marked nodes off. Part of `apply`.
+(fence_lease.py). That does not survive its reboot, so the operator must also keep the marked nodes off.
+
+A node that has missed the first lease is marked too: it could run services with no watchdog, and later be fenced by
+waiting. Part of `apply`.
 """
 
 from standfast.cluster.state import ClusterState, MemberStatus
@@ -33,15 +36,15 @@ def record_outdated_leases(before: ClusterState, state: ClusterState) -> Cluster
 
 
 def list_nodes_with_outdated_leases(state: ClusterState) -> list[str]:
-    """Return the names of the absent nodes that would fence a member by waiting for a lease that it no longer has."""
+    """Return the names of the absent nodes that could start alone with other watchdog settings than the members."""
     absent = (node.name for node in state.config.nodes if state.member(node.nodeid) is None)
     return [name for name in absent if get_record(state.store, OUTDATED_LEASE, name).value]
 
 
 def _changes_witnessed_lease(old: Cluster, new: Cluster) -> bool:
-    """Return True if an update changes or removes a lease that the vote of a quorum device can grant."""
+    """Return True if an update adds, changes or removes a lease that the vote of a quorum device can grant."""
     for node in old.nodes:
-        plan = find_plan(old, node.nodeid)
-        if plan is not None and plan.witness_lag_ms and plan != find_plan(new, node.nodeid):
+        plans = {find_plan(old, node.nodeid), find_plan(new, node.nodeid)}
+        if len(plans) > 1 and any(plan is not None and plan.witness_lag_ms for plan in plans):
             return True
     return False

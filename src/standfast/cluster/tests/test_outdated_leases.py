@@ -49,3 +49,13 @@ def test_old_lease_stays_and_the_status_warns_until_the_absent_node_is_back(argu
     rejoined = record_changes(changed, replace(changed, members=complete.members))
     assert observe(rejoined) == (False, False)
     assert list_nodes_with_outdated_leases(replace(rejoined, members=before.members)) == []
+
+
+@pytest.mark.parametrize(("device", "outdated"), [(WITNESS, ["node3"]), (None, [])], ids=["witness", "none"])
+def test_node_that_misses_the_first_lease_is_marked_if_it_could_start_alone(device, outdated):
+    complete = ConstrainedCluster().state
+    before = configure(replace(complete, members=complete.members[:2]), (), device)
+
+    changed = record_changes(before, configure(before, LEASE, device))
+
+    assert list_nodes_with_outdated_leases(changed) == outdated
