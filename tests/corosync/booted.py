@@ -70,6 +70,7 @@ class BootedMachine:
         self.switch = switch
         self.shown: tuple[Path, ...] = ()  # folders of this machine that it sees, too, and cannot change
         self.shared: tuple[Path, ...] = ()  # directories of the host that it can write to
+        self._checkout = {ROOT, Path(sys.prefix), Path(sys.base_prefix)} - {Path("/usr")}
         self.name = f"vapp{number}"
         self.address = f"10.77.0.{number}"
         self._folder = folder / self.name
@@ -131,6 +132,14 @@ class BootedMachine:
         self.put("/etc/systemd/system/standfast-console.service.d/checkout.conf", shown)
         (self._disk / "var/log/journal").mkdir(parents=True)  # the journal outlasts a boot
 
+    def hide_checkout(self) -> None:
+        """Undo what `install_system` does for the checkout, and let its directory appear empty."""
+        for drop_ins in (self._disk / "etc/systemd/system").glob("*.service.d"):
+            shutil.rmtree(drop_ins)
+        (self._disk / ROOT.relative_to("/")).mkdir(parents=True)
+        self.hide_host_files(str(ROOT))
+        self._checkout = set()
+
     def install(self, services: str = "", conf: str = CONF) -> None:
         """Make it a node of the cluster, as docs/start/installation.md says, whose daemon starts at boot."""
         self.install_system()
@@ -172,11 +181,7 @@ class BootedMachine:
 
     def power_on(self, *, with_address: bool = True) -> None:
         """Switch it on and let systemd begin. `with_address`: its network is there from the start."""
-        shown = {
-            str(path)
-            for path in (ROOT, Path(sys.prefix), Path(sys.base_prefix), *self.shown)
-            if path != Path("/usr")
-        } | {f"{path}/" for path in self.shared}
+        shown = {*map(str, (*self._checkout, *self.shown)), *(f"{path}/" for path in self.shared)}
         self._process = subprocess.Popen(
             (*ALONE, str(BOOT), str(self._folder), self.name, *sorted(shown)),
             stdin=subprocess.PIPE,
@@ -227,6 +232,11 @@ class BootedMachine:
     def unplug(self) -> None:
         """Disconnect the network cable until the next boot."""
         _do(*_network(self.switch), "ip", "link", "set", f"{self.name}-{self._boots}", "down")
+
+    def cut_power(self) -> None:
+        """Power off without closing any connection."""
+        self.unplug()
+        self.close()
 
     def erase_disk(self) -> None:
         """Power off and discard everything that was installed."""

@@ -22,6 +22,13 @@ OFFLINE = {
     f"/opt/standfast/lib/python{sys.version_info.major}.{sys.version_info.minor}/site-packages/ours.pth": LIBRARIES,
 }
 
+WORKER = "#!/bin/sh\necho started >>/var/log/worker.starts\nexec sleep infinity\n"
+APT = "/etc/apt/apt.conf.d/99offline"
+YES = 'APT::Get::Assume-Yes "true";\nAPT::Install-Recommends "false";\n'
+WITH_MANUALS = (
+    "path-include /usr/share/man/*\npath-include /usr/share/doc/*\n"  # images of containers leave them out
+)
+
 SCP = """#!/bin/sh
 # scp -p FILE... root@NODE:FOLDER; nothing listens for it on these machines, so the test carries the files over.
 for word; do case $word in /*) echo "$word" ;; esac; done | tar -cPf /root/sent.tar -T -
@@ -31,6 +38,16 @@ for word; do case $word in /*) echo "$word" ;; esac; done | tar -cPf /root/sent.
 def released_source(folder: Path) -> Path:
     """Create a directory with the source of the oldest release."""
     return extract_release(min(COMMITS), folder)
+
+
+def prepare_machine(machine: BootedMachine, packages: dict[str, Path]) -> None:
+    """Set up a machine as Debian does, with packages in these directories."""
+    machine.install_system()
+    machine.put(APT, YES + OFFLINE[APT])
+    machine.put("/etc/dpkg/dpkg.cfg.d/zz-manuals", WITH_MANUALS)
+    machine.put("/root/worker", WORKER, 0o755)
+    for folder, package in packages.items():
+        machine.put(f"{folder}/{package.name}", package.read_bytes())
 
 
 def type_in(machine: BootedMachine, block: str, folder: str = str(ROOT)) -> str:

@@ -2,7 +2,9 @@
 
 import re
 import subprocess
+import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -17,12 +19,16 @@ from tests.corosync.administered import (
     get_ssh_key,
 )
 from tests.corosync.booted import CONF, BootedMachine, two_machines
+from tests.corosync.fresh_cluster import ADDRESS, FreshCluster, await_answers, fresh_cluster, read_readme
 from tests.corosync.packaged import (
-    OFFLINE,
+    APT,
+    YES,
     configure,
+    prepare_machine,
     type_in,
 )
 from tests.manual.pages import read_example
+from tests.scorecard.outside import Alert, Client
 from tests.support.releases import COMMITS, has_history
 from tests.support.waiting import eventually
 
@@ -32,15 +38,13 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 Machines = tuple[BootedMachine, BootedMachine]
 SITE = '<service name="site"><process name="worker" command="/root/worker"/></service>'
-WORKER = "#!/bin/sh\necho started >>/var/log/worker.starts\nexec sleep infinity\n"
 UNITS = ("standfastd", "standfast-ricci", "standfast-console")
-APT = "/etc/apt/apt.conf.d/99offline"
 HASTY = "[Login]\nInhibitDelayMaxSec=30\n"  # as the package unattended-upgrades has it
-YES = 'APT::Get::Assume-Yes "true";\nAPT::Install-Recommends "false";\n'
+SERVE_PAGE = "systemd-run python3 -m http.server 80 --directory /usr/share/doc/standfast"
+FAILOVER_S_MAX = 30  # several times what an idle machine needs
+WATCHDOG_FAILOVER_S_MAX = 70
+MOVE_S_MAX = 10
 SHOW_COROSYNC_CONF = ("sh", "-c", "cd /etc/corosync; stat -c %a corosync.conf; cat corosync.conf")
-WITH_MANUALS = (
-    "path-include /usr/share/man/*\npath-include /usr/share/doc/*\n"  # images of containers leave them out
-)
 
 
 @pytest.fixture(name="package", scope="module")
@@ -48,17 +52,19 @@ def _package(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return build_package(tmp_path_factory.mktemp("dist"))
 
 
+@pytest.fixture(name="previous", scope="module")
+def _previous(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    if not has_history():
+        pytest.skip("needs the previous release; run: git fetch --unshallow")
+    return build_package(tmp_path_factory.mktemp("previous"), "--commit", COMMITS[max(COMMITS)])
+
+
 @contextmanager
 def fresh_machines(packages: dict[str, Path], ssh_key: Path | None = None) -> Iterator[Machines]:
     """Two machines as Debian has set them up, with packages in these folders."""
     with two_machines() as machines:
         for machine in machines:
-            machine.install_system()
-            machine.put(APT, YES + OFFLINE[APT])
-            machine.put("/etc/dpkg/dpkg.cfg.d/zz-manuals", WITH_MANUALS)
-            machine.put("/root/worker", WORKER, 0o755)
-            for folder, package in packages.items():
-                machine.put(f"{folder}/{package.name}", package.read_bytes())
+            prepare_machine(machine, packages)
             if ssh_key:
                 boot_with_ssh(machine, ssh_key)
             else:
@@ -302,3 +308,135 @@ def test_cman_and_rgmanager_are_two_stages(package: Path) -> None:
         eventually(lambda: owner(vapp2) == "vapp2", what="the service is back")
         vapp2.must("systemctl", "stop", "standfastd")
         assert read_stages(vapp2) == []
+
+
+def check_failover(cluster: FreshCluster, client: Client, outage_s_max: float) -> None:
+    outage_s = cluster.measure_failover_s(client)
+    print(f"outage after the power loss: {outage_s:.1f} s")
+    assert (outage_s < outage_s_max, client.lost_writes) == (True, 0)
+
+
+@pytest.mark.long
+def test_readme_leads_to_a_floating_address_and_a_console(package: Path) -> None:
+    with fresh_cluster({"/root": package}, 2) as cluster:
+        first = cluster.nodes[0]
+        cluster.run_on_all(read_readme("install") + SERVE_PAGE)
+        type_in(first, read_readme("address"), "/root")
+        (url,) = re.findall(r"(?m)^https://\S+$", type_in(first, read_readme("console"), "/root"))
+        assert "Choose a password" in cluster.run_outside(
+            "curl", "-ksm30", url.replace("vapp1", first.address)
+        )
+        check_failover(cluster, cluster.start_client("nginx"), FAILOVER_S_MAX)
+
+
+@pytest.mark.long
+def test_readme_leads_to_a_failover_of_postgresql(package: Path) -> None:
+    create = (
+        "pg_dropcluster --stop 15 main; pg_createcluster 15 main --start; systemctl enable --now postgresql"
+    )
+    admit_client = """echo 'host all postgres samenet trust' >>/etc/postgresql/15/main/pg_hba.conf
+        runuser -u postgres -- psql -c 'create table counter as select 0 as n'"""
+    with fresh_cluster({"/root": package}, 3) as cluster:
+        first = cluster.nodes[0]
+        cluster.run_on_all(read_readme("install") + create)
+        type_in(first, admit_client, "/")
+        type_in(first, f"{read_readme('postgresql').rstrip()} --yes", "/root")  # a terminal is asked instead
+        check_failover(cluster, cluster.start_client("postgresql"), FAILOVER_S_MAX)
+
+
+def install_previous(cluster: FreshCluster) -> None:
+    cluster.run_on_all("dpkg --install previous/*.deb")
+    for node in cluster.nodes:
+        node.write(APT, YES)  # permits upgrades
+
+
+def await_health(node: BootedMachine) -> None:
+    eventually(
+        lambda: node.run("standfast", "wait", "--timeout=30").returncode == 0, what="a healthy cluster"
+    )
+
+
+def check_upgrade(cluster: FreshCluster, client: Client, *finishing: str) -> None:
+    """Upgrade every node, the holder first, and run the commands that finish the upgrade. The address never moves."""
+    holder, failed_s = cluster.find_holder(), client.failed_s
+    cluster.run_on_all("systemd-run --property=StandardOutput=file:/run/addresses ip -4 monitor address")
+    type_in(holder, "standfast cluster backup /root/before-upgrade.tar.gz", "/root")
+    for node in sorted(cluster.nodes, key=lambda node: node is not holder):
+        assert "has restarted" in type_in(node, read_example("upgrade-package"), "/root")
+    others = ", ".join(node.name for node in cluster.nodes if node is not holder)
+    assert f"{others}: same version" in holder.must("standfast", "cluster", "version")
+    type_in(holder, "\n".join(finishing), "/root")
+    await_health(holder)
+    await_answers(client)
+    assert (client.failed_s, cluster.find_holder(), cluster.resets) == (failed_s, holder, [])
+    for node in cluster.nodes:
+        assert ("Deleted" if node is holder else ADDRESS) not in node.must("cat", "/run/addresses")
+        assert "Traceback" not in node.journal()
+
+
+def list_false_alarms(alerts: list[Alert]) -> list[str]:
+    """Return the alerts other than those that the manual and the release notes announce for an upgrade."""
+    return [
+        one.text for one in alerts if not re.search("different releases|the watchdog lease lasts", one.text)
+    ]
+
+
+@pytest.mark.long
+def test_upgrade_does_not_interrupt_a_floating_address(package: Path, previous: Path) -> None:
+    with fresh_cluster({"/root": package, "/root/previous": previous}, 2) as cluster:
+        install_previous(cluster)
+        cluster.run_on_all(SERVE_PAGE)
+        type_in(cluster.nodes[0], read_readme("address"), "/root")
+        alerts, client = cluster.add_webhook(), cluster.start_client("nginx")
+
+        check_upgrade(cluster, client)
+        holder = cluster.find_holder()
+        eventually(
+            lambda: ADDRESS in holder.must("ip", "-4", "address", "show", "dynamic"), what="a lifetime"
+        )
+        assert list_false_alarms(alerts) == []
+
+        check_failover(cluster, client, FAILOVER_S_MAX)
+        eventually(lambda: list_false_alarms(alerts), what="an alert for the power loss")
+
+
+def check_drill(cluster: FreshCluster, node: BootedMachine, client: Client) -> None:
+    """Test the watchdog of a node without services. The client notices nothing."""
+    tester, failed_s = cluster.find_holder(), client.failed_s
+    with ThreadPoolExecutor(1) as thread:
+        drill = thread.submit(type_in, tester, f"standfast fence drill {node.name} --yes", "/root")
+        eventually(lambda: cluster.resets or drill.done(), what="the reset")
+        assert cluster.resets == [node.name], drill.result()
+        cluster.boot_after_reset(node)
+        drill.result()
+    await_health(tester)
+    assert client.failed_s == failed_s
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1500)
+def test_upgrade_resets_no_node_with_watchdog_fencing(package: Path, previous: Path) -> None:
+    create_service = read_readme("fencing").replace("\\\n", "").splitlines()[-1]
+    with fresh_cluster({"/root": package, "/root/previous": previous}, 3) as cluster:
+        install_previous(cluster)
+        cluster.add_watchdogs()
+        setup = "standfast cluster setup shop vapp1 vapp2 vapp3 --watchdog --yes"
+        type_in(cluster.nodes[0], f"{setup}\n{create_service}", "/root")
+        alerts, client = cluster.add_webhook(), cluster.start_client("nginx")
+
+        check_upgrade(cluster, client, "standfast fence device set watchdog lease_margin=auto")
+
+        holder, began_s = cluster.find_holder(), time.monotonic()
+        for node in sorted(cluster.nodes, key=lambda node: node is holder):
+            watcher = node.must("pgrep", "-x", "standfast-watch").strip()
+            type_in(node, "standfast node stop\nstandfast node start", "/root")
+            assert not node.seen(f"/proc/{watcher}").exists()
+        await_health(holder)
+        outage_s = client.measure_outage_s(began_s)
+        print(f"longest pause while each node is stopped and started: {outage_s:.1f} s")
+        assert (outage_s < MOVE_S_MAX, cluster.resets, list_false_alarms(alerts)) == (True, [], [])
+
+        check_drill(cluster, holder, client)
+        check_failover(cluster, client, WATCHDOG_FAILOVER_S_MAX)
+        assert cluster.resets == [holder.name]
+        assert list_false_alarms(alerts)

@@ -9,11 +9,10 @@ from pathlib import Path
 
 import pytest
 from tests.corosync.administered import build_package
-from tests.corosync.booted import CONF, ROOT, BootedMachine
-from tests.corosync.packaged import configure, type_in
-from tests.corosync.test_packages import APT, YES, Machines, fresh_machines
+from tests.corosync.booted import CONF, ROOT, BootedMachine, some_machines
+from tests.corosync.packaged import APT, YES, configure, prepare_machine, type_in
 from tests.manual.pages import read_example
-from tests.postgresql.test_postgresql_units import ADDRESS, ADOPT, DEBIAN, query, shell, wait_for_status
+from tests.postgresql.test_postgresql_units import ADDRESS, DEBIAN, query, shell, wait_for_status
 from tests.processes.agents.ocf_cluster import MARKS, WAIT_S_MAX
 from tests.support.releases import COMMITS, CURRENT, has_history
 from tests.support.waiting import eventually
@@ -27,7 +26,16 @@ WRITER = rf"""printf '%s\n' 'insert into t default values returning n \watch 0.1
 LONGEST_PAUSE = (
     "select extract(epoch from max(pause)) from (select at - lag(at) over (order by n) as pause from t) p"
 )
-REPLICATION = "select pid, sync_state in ('sync', 'quorum') from pg_stat_replication"
+REPLICATION = "select pid, sync_state in ('sync', 'quorum') from pg_stat_replication order by pid"
+UNFENCED_CONF = """<cluster name="booted" config_version="1">
+  <totem token="3000"/>
+  <clusternodes>
+    <clusternode name="vapp1" nodeid="1"/><clusternode name="vapp2" nodeid="2"/><clusternode name="vapp3" nodeid="3"/>
+  </clusternodes>
+  <rm/>
+</cluster>
+"""
+CONFS = {"fencing": CONF.format(services=""), "quorum": UNFENCED_CONF}
 
 
 @pytest.fixture(name="packages", scope="module")
@@ -60,28 +68,33 @@ def build_packages(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Path]:
     return {"/root/previous": previous, "/root": current}
 
 
-def wait_for_cluster(machine: BootedMachine, protocol: int) -> None:
-    """Wait until both nodes can run services, and use this protocol version."""
+def wait_for_cluster(machine: BootedMachine, count: int, protocol: int) -> None:
+    """Wait until `count` nodes can run services, and use this protocol version."""
     show = ("sh", "-c", "sleep 1; clustat")
     eventually(
-        lambda: machine.run(*show).stdout.count(", rgmanager") == 2, what="both nodes", within_s=WAIT_S_MAX
+        lambda: machine.run(*show).stdout.count(", rgmanager") == count, what="all nodes", within_s=WAIT_S_MAX
     )
     assert json.loads(machine.run("standfast", "status", "--json").stdout)["protocol"] == protocol
 
 
-def create_previous_cluster(machines: Machines) -> None:
+def create_previous_cluster(machines: list[BootedMachine], packages: dict[str, Path], requires: str) -> None:
     """Install the previous release, and let it replicate a database whose primary is on the first node."""
-    primary, standby = machines
+    primary, *standbys = machines
+    for machine in machines:
+        prepare_machine(machine, packages)
+        machine.power_on()
     for machine in machines:
         shell(machine, f"dpkg --install /root/previous/*.deb\npg_dropcluster 15 main\n{DEBIAN.install}")
         machine.write(APT, YES)  # permits upgrades
-        configure(machine, CONF.format(services="").replace('token="3000"', 'token="20000"'))
+        configure(machine, CONFS[requires].replace('token="3000"', 'token="20000"'))
         shell(machine, "standfast up --no-wait; systemctl enable --now standfast-ricci")
-    wait_for_cluster(primary, PREVIOUS)
+    wait_for_cluster(primary, len(machines), PREVIOUS)
     shell(primary, f"sed -i '1i host all postgres samenet trust' {DEBIAN.config}/pg_hba.conf")
     assert query(primary, DEBIAN, "create table t (n serial, at timestamptz default now())") == ""
-    code = json.loads(standby.must("standfast", "pair", "--json"))["code"]
-    shell(primary, f"{ADOPT} --pair vapp2={code}")
+    codes = {one.name: json.loads(one.must("standfast", "pair", "--json"))["code"] for one in standbys}
+    pairs = " ".join(f"--pair {name}={code}" for name, code in codes.items())
+    options = f"--replicas {','.join(codes)} --address {ADDRESS} --requires {requires} {pairs}"
+    shell(primary, f"standfast adopt postgresql {options} --yes")
     wait_for_status(primary, "Failover safe")
 
 
@@ -94,29 +107,32 @@ def wait_for_writes(client: BootedMachine, count: int) -> None:
     eventually(lambda: len(read_acknowledged(client)) >= goal, what="further writes", within_s=WAIT_S_MAX)
 
 
+@pytest.mark.parametrize("requires", CONFS)
 def test_one_session_writes_throughout_the_upgrade(
-    packages: dict[str, Path], capsys: pytest.CaptureFixture[str]
+    requires: str, packages: dict[str, Path], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    with fresh_machines(packages) as machines:
-        primary, standby = machines
-        create_previous_cluster(machines)
+    with some_machines(CONFS[requires].count("<clusternode ")) as machines:
+        primary, standby = machines[:2]
+        create_previous_cluster(machines, packages, requires)
         sender = query(primary, DEBIAN, REPLICATION)
         assert sender
-        assert sender.endswith("|t")
+        assert sender.count("|") == len(machines) - 1
+        assert "|t" in sender
         logged = [len(machine.journal()) for machine in machines]
         standby.write("/run/acknowledged", "")
         standby.must("systemd-run", "--unit=writer", "--description=writer", "sh", "-c", WRITER)
         wait_for_writes(standby, 5)
 
-        for upgraded, protocol in ((standby, PREVIOUS), (primary, CURRENT)):
+        for upgraded in reversed(machines):
             print(type_in(upgraded, read_example("upgrade-package"), "/root"))
-            wait_for_cluster(upgraded, protocol)
+            wait_for_cluster(upgraded, len(machines), CURRENT if upgraded is primary else PREVIOUS)
             wait_for_writes(standby, 400)  # longer than a monitor interval and than stall_timeout
             for machine in machines:
                 wait_for_status(machine, "Failover safe")
             assert query(primary, DEBIAN, REPLICATION) == sender
 
-        assert "vapp2: same version" in primary.must("standfast", "cluster", "version")
+        others = ", ".join(machine.name for machine in machines[1:])
+        assert f"{others}: same version" in primary.must("standfast", "cluster", "version")
         assert standby.unit("writer", "ActiveState") == "active"
         standby.must("systemctl", "stop", "writer")
         rows, pause_s = read_acknowledged(standby), float(query(primary, DEBIAN, LONGEST_PAUSE) or "inf")

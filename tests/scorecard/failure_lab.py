@@ -147,7 +147,7 @@ class FailureLab(Lab):
             directory = self.setup.data_directory
             self.run_script(node, f"mount {self.find_device(node)} {directory}; chown postgres: {directory}")
         if self.setup.has_watchdogs:
-            watchdog = _run_watchdog(node.seen(_WATCHDOG), partial(self._fence, node))
+            watchdog = run_watchdog(node.seen(_WATCHDOG), partial(self._fence, node))
             self._watchdogs[node].enter_context(watchdog)
         node.seen("/run/hardware").touch()
         self.booted_s = time.monotonic()
@@ -264,7 +264,7 @@ def open_failure_lab(manager: FailureManager, setup: Setup) -> Iterator[FailureL
 
 
 @contextmanager
-def _run_watchdog(path: Path, reset: Callable[[], None]) -> Iterator[None]:
+def run_watchdog(path: Path, reset: Callable[[], None]) -> Iterator[None]:
     """Serve the simulated watchdog of one boot."""
     is_ready, is_over = threading.Event(), threading.Event()
 
