@@ -18,6 +18,7 @@ from tests.contract.agents.postgresql_copies import (
 from standfast.agents.postgresql.instance import Instance, switch_user
 from standfast.agents.postgresql.stopped_wal import has_long_recovery
 from standfast.linux.process_table import read_process_stat
+from standfast.wire.agent_calls import WARNING
 from standfast.wire.replica_agent import ReplicaState
 
 pytestmark = MARKS
@@ -92,6 +93,10 @@ def test_unknown_files_are_replaced_only_on_request_and_kept(template: Path) -> 
         b.data.mkdir()
         b.data.chmod(0o777)
         (b.data / "notes").write_text("keep")
+        b.call("stop")
+        output = b.call("start")
+        assert "neither empty nor" in output
+        assert WARNING not in output  # the status would repeat it after the reseed, until the next stop
         b.give_order(source=a.node, may_rebuild=True, discard="another")
         report = b.wait_for(lambda report: "neither empty nor" in report.problem)
         assert [path.name for path in b.data.iterdir()] == ["notes"]

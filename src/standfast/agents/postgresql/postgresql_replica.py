@@ -46,7 +46,6 @@ from standfast.agents.postgresql.unlogged_data import add_unlogged_data
 from standfast.agents.servers import server_process
 from standfast.linux.waiting import wait_until
 from standfast.resources.declaration import RELOAD_SERVER
-from standfast.wire.control.replicas import get_base_identity
 from standfast.wire.replica_agent import REPORT_PREFIX, ReplicaReport, ReplicaState
 
 RECOVERY_WAIT_S = 2.0  # a longer recovery continues after the start, so that it does not delay a failover
@@ -119,14 +118,11 @@ def _start(instance: Instance, out: TextIO) -> None:
     _validate(instance, out)
     _prepare_work_directory(instance)
     instance.load_state()
-    if has_left_recovery(instance):
-        log_line(out, describe_left_recovery(instance))  # no warning, which would outlast the reseed
-        # Clients could take its server for the primary.
-        processes.stop_server(instance, out, time_left_s(instance.env) / 2)
-    elif problem := standby.describe_unknown_data(instance):
-        # After a restore or upgrade a seed follows, which a warning would outlast. The report has the problem too.
-        if get_base_identity(instance.order.identity) == instance.order.identity:
-            contract.warn(out, problem)
+    if problem := standby.describe_unknown_data(instance):
+        # The report has the problem for as long as it lasts. A warning would outlast the reseed, until the next stop.
+        log_line(out, problem)
+        if has_left_recovery(instance):  # clients could take its server for the primary
+            processes.stop_server(instance, out, time_left_s(instance.env) / 2)
     elif not _is_server_recorded(instance) and not processes.is_worker_running(instance, "rebuild"):
         _restart_as_standby(instance, out)
     with processes.switch_to_root():
