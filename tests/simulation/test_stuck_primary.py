@@ -14,6 +14,7 @@ from tests.simulation.test_durable_detach import (
 from standfast.cluster.apply import enqueue_operator_request
 from standfast.cluster.config.waiver_withdrawal import describe_unfenced_holder
 from standfast.cluster.entry import Request
+from standfast.cluster.explanation.service_reason import explain_failed_request
 from standfast.cluster.explanation.victim_text import describe_unstopped_services
 from standfast.cluster.replicas.primary_followers import may_take_claimed_address
 from standfast.cluster.replicas.replica_set import ReplicaRequest
@@ -50,6 +51,16 @@ def test_primary_and_follower_fail_over_and_the_copy_returns_as_a_standby(stop_h
     services = tuple(replace(service, requires_fencing=True) for service in state.config.rm.services)
     fenced = replace(state.config, rm=replace(state.config.rm, services=services))
     assert "wait until it has stopped on node1" in describe_unfenced_holder(state, fenced)
+
+
+def test_failed_request_does_not_advise_stopping_the_successor_while_the_stop_of_the_copy_is_pending():
+    state = run_and_sample(build_world((0, HangPrimaryDisk(HUNG_MS, stop_hangs=True))), 10_000)
+    assert list_started_owners(state)[0] in (2, 3)
+    answer = explain_failed_request(
+        CLONE, "repeat the stop with: standfast service disable primary:s0", state
+    )
+    assert answer.startswith("the database cannot be stopped on node1, but a failover does not wait")
+    assert answer.endswith("standfast service cleanup s0")
 
 
 def test_follower_that_requires_fencing_stays_behind_and_does_not_hold_the_primary():

@@ -8,6 +8,7 @@ from standfast.cluster.explanation.victim_text import describe_release_condition
 from standfast.cluster.fencing.fence_waivers import list_releasable_services, requires_fencing
 from standfast.cluster.fencing.service_release import index_stranded_services
 from standfast.cluster.impairment import describe_possible_delay, find_impairment_cause
+from standfast.cluster.replicas.primary_followers import index_stuck_hosts
 from standfast.cluster.roles.role_state import find_barrier
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.fencing_limit import find_caused_fencing
@@ -107,7 +108,22 @@ def explain_failed_request(name: ServiceName, outcome: str, state: ClusterState)
     records = [r for r in state.services if name in (r.name, get_configured_name(r.name))]
     if failed_stop := next(filter(None, (_describe_failed_stop(record, state) for record in records)), ""):
         return failed_stop
+    if released := next(filter(None, (_describe_released_primary(record, state) for record in records)), ""):
+        return released
     return outcome + next(filter(None, (advise_on_failed_stop(record, state) for record in records)), "")
+
+
+def _describe_released_primary(record: ServiceRecord, state: ClusterState) -> str:
+    """Return the cause and remedy if a primary role no longer waits for a node that cannot stop it, or "".
+
+    The request's outcome may predate that release. Its advice to repeat the stop would then stop the new primary.
+    """
+    if not (hosts := index_stuck_hosts(state).get(record.name)):
+        return ""
+    return (
+        f"the database cannot be stopped on {', '.join(sorted(map(state.name_of, hosts)))}, but a failover does not "
+        f"wait for that; check the disks there, then run: {format_cleanup_command(record.name)}"
+    )
 
 
 def _describe_failed_stop(record: ServiceRecord, state: ClusterState) -> str:
