@@ -124,7 +124,9 @@ def test_server_is_moved_and_killed_and_has_all_that_it_acknowledged(shop: Shop,
             within_s=WAIT_S,
         )
         shop.await_records(server.word)
-    assert (shop.missing(server.word), processes(shop.second, server)) == (set(), set())
+    assert shop.missing(server.word) == set()
+    # A readiness check briefly runs the server's program to validate its files.
+    eventually(lambda: not processes(shop.second, server), what="no process is left on the other node")
     await_watch(shop, shop.first, server)
 
 
