@@ -7,7 +7,7 @@ import fcntl
 import os
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Protocol, TextIO
 
@@ -135,8 +135,7 @@ class TextReporter:
         self._write(f"{start}{word}{took}{rest}\n")
 
     def _write(self, text: str) -> None:
-        self._out.write(shorten_names(text) if self._is_brief else text)
-        self._out.flush()
+        _write_progress(self._out, shorten_names(text) if self._is_brief else text)
 
 
 class JsonReporter:
@@ -176,8 +175,14 @@ class JsonReporter:
         self._write(event="gave-up", code=code, text=text)
 
     def _write(self, **fields: str | float) -> None:
-        self._out.write(json.encode(fields).decode() + "\n")
-        self._out.flush()
+        _write_progress(self._out, json.encode(fields).decode() + "\n")
+
+
+def _write_progress(out: TextIO, text: str) -> None:
+    """Write at once. A reader that has gone, such as `head`, must not leave the node half started or stopped."""
+    with suppress(BrokenPipeError):
+        out.write(text)
+        out.flush()
 
 
 def run_steps(

@@ -1,6 +1,7 @@
 """How the steps of a start or a stop are told."""
 
 import io
+import os
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -101,3 +102,21 @@ def test_failure_ends_the_step_and_says_why(
     else:
         assert out.getvalue() == "   Starting one... failed\n[FAILED]\n"
         assert err.getvalue() == f"{text}\n"
+
+
+@pytest.mark.parametrize("as_json", [False, True])
+def test_closed_pipe_does_not_end_the_work(as_json: bool) -> None:
+    reading, writing = os.pipe()
+    os.close(reading)
+    done = []
+
+    def work(steps: StepRunner) -> str:
+        for name in ("one", "two"):
+            with steps.step(name, f"Stopping {name}"):
+                done.append(name)
+        return "stopped"
+
+    err = io.StringIO()
+    with io.TextIOWrapper(io.FileIO(writing, "w"), write_through=True) as out:
+        assert run_steps(work, "", as_json=as_json, out=out, err=err) == 0
+    assert (done, err.getvalue()) == (["one", "two"], "")
