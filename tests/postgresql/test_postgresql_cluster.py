@@ -124,6 +124,7 @@ def test_two_nodes_survive_switchover_crash_node_loss_and_cold_start() -> None:
         )
         cluster.run("node1", f"sed -i 's/= much/= 7MB/' {CONFIG}/postgresql.conf")
         assert cluster.run("node2", reload).count("is reloaded") == 2
+        cluster.run("node2", f"grep -q 7MB {CONFIG}/postgresql.conf")
         cluster.wait_for(lambda: database.query("node2", "show work_mem") == "7MB", "the new setting")
 
         cluster.run("node1", "standfast move db node2")

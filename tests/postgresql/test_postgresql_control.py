@@ -24,6 +24,7 @@ from tests.support.waiting import eventually
 from standfast.agents.contract import WARNING
 from standfast.agents.postgresql.observation import BUNDLE
 from standfast.agents.postgresql.sql import AGENT_ROLE
+from standfast.resources.declaration import RELOAD_SERVER
 from standfast.wire.replica_agent import ConditionKind, ReplicaReport, ReplicaState
 
 pytestmark = MARKS
@@ -343,6 +344,17 @@ def test_certificates_of_the_user_do_not_affect_replication_and_an_unused_one_is
 
         a.query("alter system set ssl_cert_file = 'own.crt'", RELOAD)
         assert "no effect while ssl is off" in a.reach(ReplicaState.PRIMARY).problem
+
+
+def test_edit_survives_a_failover_right_after_the_reload(template: Path) -> None:
+    with open_copies(template) as (a, b):
+        b.follow(a)
+        append(a.config / "postgresql.conf", "work_mem = 7MB")
+        assert WARNING not in a.call(RELOAD_SERVER) + b.call(RELOAD_SERVER)
+        a.call("stop")
+        assert "cannot reach a primary" in b.call(RELOAD_SERVER)
+        b.promote()
+        assert b.query("show work_mem") == "7MB"
 
 
 def test_edits_without_a_reload_survive_a_switchover(template: Path) -> None:

@@ -4,6 +4,7 @@ The cluster chooses the primary and the synchronous standbys. Source: docs/dev/d
 """
 
 import signal
+import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -23,6 +24,7 @@ from standfast.agents.postgresql import (
     primary,
     processes,
     settings,
+    shared_config,
     staging,
     stalls,
     standby,
@@ -149,15 +151,34 @@ def _reconfigure(instance: Instance, out: TextIO) -> None:
 
 
 def _reload(instance: Instance, out: TextIO) -> None:
-    """Make the server reread its files if they are valid. A primary then distributes them."""
+    """Make the server reread its files if they are valid.
+
+    A primary publishes its files, and a secondary first fetches them. So once all copies are reloaded, a failover
+    keeps the edit.
+    """
     instance.load_state()
     if not instance.find_postmaster() or processes.is_worker_running(instance, "rebuild"):
         contract.warn(out, "the copy has no server yet, and reads the files when that starts")
         return
+    if instance.is_standby():
+        _update_files(instance, out)
     if error := config_snapshots.check_settings(instance) or config_snapshots.check_access_files(instance):
         raise OperationError(Exit.GENERIC, f"the configuration is not valid: {error}")
     config_monitor.repair_access(instance)
     settings.signal_reload(instance)
+    if not instance.is_standby():
+        shared_config.publish_config(instance, loaded_at=time.time())
+
+
+def _update_files(instance: Instance, out: TextIO) -> None:
+    """Install the primary's files on a secondary. Raises OperationError if they are not valid here."""
+    source = instance.state.source
+    if not (bundle := source and shared_config.fetch_bundle(instance, (source,))):
+        contract.warn(out, "the copy cannot reach a primary, and gets its files once it streams")
+        return
+    shared_config.receive_config(instance, bundle)
+    if refusal := shared_config.read_refusal(instance):
+        raise OperationError(Exit.GENERIC, f"the primary's files are not valid on this node: {refusal}")
 
 
 def _restart_as_standby(instance: Instance, out: TextIO, *, may_defer: bool = False) -> None:

@@ -82,12 +82,19 @@ def receive_config(instance: Instance, bundle: bytes) -> bool:
 
 def fetch_config(instance: Instance, nodes: Sequence[str]) -> bool:
     """Receive the files of the first of these nodes that is this database's primary. Return whether one has changed."""
+    with suppress(OperationError, OSError):
+        return receive_config(instance, fetch_bundle(instance, nodes))
+    return False
+
+
+def fetch_bundle(instance: Instance, nodes: Sequence[str]) -> bytes:
+    """Return the bundle of the first of these nodes that is this database's primary, or nothing if none answers."""
     select = _PRIMARY_BUNDLE.format(instance.read_control_file().identity.partition("/")[0])
     for node in nodes:
         with suppress(OperationError, OSError):
             if bundle := sql.query(instance, select, conninfo=sql.build_conninfo(instance, node)):
-                return receive_config(instance, bytes.fromhex(bundle))
-    return False
+                return bytes.fromhex(bundle)
+    return b""
 
 
 def hash_bundle(instance: Instance) -> str:
