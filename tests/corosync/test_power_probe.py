@@ -1,5 +1,7 @@
 """The power probe on real corosync. This also pins the undocumented effect of runtime.force_gather."""
 
+import time
+
 import pytest
 from tests.corosync.probe_campaign import Device, ProbedRig, probed_rig
 from tests.corosync.storm_lab import need_corosync, start_with_second_link, storm_rig
@@ -8,6 +10,9 @@ from tests.support.tiers import mark_long_after
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timing]
+
+# knet multiplies the timeout of a new link by ten, lowers the factor by one each second, and does not publish it.
+NEW_LINK_S = 11
 
 
 def read_statistic(rig, node, key):
@@ -82,6 +87,7 @@ def test_power_loss_is_found_while_one_of_two_links_is_down():
         probed, owner = ProbedRig(rig, device), rig.owner()
         (spare,) = rig.others(owner)
         rig.shell(owner, "standfast config set power_probe=1", "standfast fence check")
+        time.sleep(NEW_LINK_S)
         for name in rig.names:
             rig.drop_input(name, "ip saddr 10.1.4.201-10.1.4.202 udp dport 5405-5410")
         for number in (1, 2):
