@@ -17,6 +17,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timing]
 SAID = "the nodes disagree on membership"
 APART = "cannot reach each other"
 ENDED = "exited with status 1"
+KILLED = "was killed by signal 9"  # a node that gives way kills a corosync that refuses to shut down
 GIVES_UP = "FAILED TO RECEIVE"  # corosync leaves a ring in which it does not get a message; that takes about a second
 PONGS = 12
 QUICK_PINGS = """<totem token="4000">
@@ -104,7 +105,7 @@ def test_of_two_nodes_that_do_not_hear_each_other_one_gives_way_until_they_do() 
         trio.passes(3000)
         assert trio.silences(since_ms) == ()
         trio.lab.heal()
-        trio.audit(explained=lost(missing), possible=(APART, SAID, ENDED))
+        trio.audit(explained=lost(missing), possible=(APART, SAID, ENDED, KILLED))
 
 
 @pytest.mark.long
