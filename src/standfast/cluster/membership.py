@@ -459,6 +459,16 @@ def _retry_failed_starts(state: ClusterState) -> ClusterState:
     return replace(state, services=tuple(replace(_forget_probe(s), retry_at_ms=None) for s in state.services))
 
 
+def _retry_floating_services(state: ClusterState) -> ClusterState:
+    """Retry only the services with requires=quorum, such as virtual IPs, for which a needless attempt costs little."""
+    names = {s.name for s in state.config.rm.services if not s.requires_fencing and s.clone is None}
+    services = (
+        replace(_forget_probe(s), retry_at_ms=None) if s.name in names and s.retry_at_ms is not None else s
+        for s in state.services
+    )
+    return replace(state, services=tuple(services))
+
+
 def _forget_probe(record: ServiceRecord) -> ServiceRecord:
     """Invalidate a finished probe of all nodes."""
     return (
@@ -476,6 +486,7 @@ def apply_link_or_mount_change(state: ClusterState, member: Member, fingerprint:
     # The first report counts too, because a link may have been down since before the daemon started.
     if member.links_and_mounts != fingerprint and state.protocol >= protocol_versions.LINK_FAILOVER_SINCE:
         state = replace(state, services=tuple(allow_check_failover(s, member.nodeid) for s in state.services))
+        state = _retry_floating_services(state)
     if member.links_and_mounts in {"", fingerprint}:
         return state
     return replace(_retry_failed_starts(state), fence=fencing.cancel_retry_delays(state.fence, state.now_ms))

@@ -108,7 +108,7 @@ EVACUATION_SINCE = 7  # no node is fenced for a move to a leaving one, and a sto
 PROBATION_EVENTS_SINCE = 7  # the event log distinguishes a probation from the wait for an endpoint
 NO_METHOD_EVENT_SINCE = 7  # a victim without a fence method has one event instead of attempts
 RISE_FALL_SINCE = 7  # a health check can need several results in a row
-LINK_FAILOVER_SINCE = 7  # a change of a node's links repeats a failover for a health check that failed there
+LINK_FAILOVER_SINCE = 7  # even a first report of links repeats a failed failover or floating start
 BOOT_WARNING_SINCE = 7  # a disabled unit is a warning; an earlier release would raise an alert for it
 
 # What commands and consoles may ask of a node.

@@ -1,11 +1,13 @@
 """What could start nowhere is tried again as soon as a link or a mount of some node has changed."""
 
+import pytest
 from msgspec.structs import replace
 
 from standfast.cluster.apply import apply_observation
 from standfast.cluster.entry import Observation
 from standfast.cluster.health_entries import LinksAndMountsReported
 from standfast.cluster.state import ClusterState
+from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_late_entries import state_after
 from standfast.fencing.domain import add_victim
 from standfast.ids import NodeId
@@ -44,6 +46,16 @@ def test_what_waits_is_tried_again_when_a_link_or_a_mount_has_changed() -> None:
     assert waits(first)  # nobody knows what was before
     assert waits(told(first, "a"))
     assert not waits(told(first, "b"))
+
+
+@pytest.mark.parametrize(("protocol", "delayed"), [(6, ["service:db", "service:vip"]), (7, ["service:db"])])
+def test_first_report_of_a_daemon_retries_only_services_that_need_no_fencing(
+    protocol: int, delayed: list[str]
+) -> None:
+    state = ConstrainedCluster('<service name="db"/><service name="vip" requires="quorum"/>').state
+    services = tuple(replace(service, retry_at_ms=FAR_MS) for service in state.services)
+    state = told(replace(state, services=services, protocol=protocol), "a")
+    assert [service.name for service in state.services if service.retry_at_ms is not None] == delayed
 
 
 def test_nothing_of_it_is_in_the_state_while_a_node_of_an_earlier_release_is_there() -> None:
