@@ -44,3 +44,27 @@ def test_address_returns_with_its_link(static: str, address: str, options: str) 
         since_ms = now_ms()
         eventually(has_address)
         assert now_ms() - since_ms < RETRY_START_MS / 2
+
+
+def test_failed_check_moves_the_address_once_the_other_node_has_its_own_address_again() -> None:
+    with open_site(2) as site:
+        holder, (backup,) = site.holder, site.others(site.holder)
+        for number, node in enumerate((holder, backup), 1):
+            site.shell(node, "ip link add front type veth peer name switch")
+            site.shell(node, "ip link set front up && ip link set switch up")
+            site.shell(node, f"ip address add 192.0.2.{number}/24 dev front")
+            site.shell(node, "ip link add server type veth peer name plug")
+            site.shell(node, "ip link set server up && ip link set plug up")
+        for command in (
+            "service create front requires=quorum --resource ip address=192.0.2.150/24 --yes --wait",
+            "node healthcheck add server link=server interval=1 fall=1 --service front --keep-running --yes",
+            f"service move front {holder} --wait",
+        ):
+            site.shell(holder, f"standfast {command}")
+        site.passes(8000)  # until the readiness checks that follow a move are over
+        site.shell(backup, "ip -4 address flush dev front")
+        site.shell(holder, "ip link set plug down")
+        eventually(lambda: "has failed there" in site.shell(holder, "standfast why front"))
+        site.passes(6000)  # until the link watch has reported the loss, and that attempt has failed too
+        site.shell(backup, "ip address add 192.0.2.2/24 dev front")
+        eventually(lambda: " 192.0.2.150/24 " in site.shell(backup, "ip address show front"))

@@ -1,4 +1,4 @@
-"""Watches for link changes, and for mount changes while a service cannot start on any node or fencing keeps failing.
+"""Watches for link changes, and for new addresses and mounts while a failed start or fencing awaits a repair.
 
 Source: netdevice(7) for the flags.
 """
@@ -22,6 +22,7 @@ from standfast.node.daemon.participant_loop import EventDispatcher
 from standfast.node.daemon.subsystem import Subsystem
 from standfast.node.services.linkwatch import LinkWatch
 from standfast.services.identity_cache import cache_by_identity
+from standfast.services.scheduler.tracked_checks import has_failed_in_failover
 from standfast.services.work.reconcile import Phase
 
 POLL_S = 1.0
@@ -42,7 +43,7 @@ class LinkAndMountWatch(Subsystem):
         self._links = LinkWatch(self._note_link_event)
 
     async def run(self) -> None:
-        """Poll links and mounts after a link event, and while a retry is pending, until cancelled.
+        """Poll links and mounts after a link event, and while a repair is awaited, until cancelled.
 
         A lost link is reported before a service fails for it. Otherwise a quick return would not count as a change.
         """
@@ -52,7 +53,7 @@ class LinkAndMountWatch(Subsystem):
         while True:
             await asyncio.sleep(POLL_S)
             state = _get_state_if_idle(self._dispatcher.participant)
-            if state is None or not (self._has_link_event or _is_retry_pending(state)):
+            if state is None or not (self._has_link_event or self._is_repair_awaited(state)):
                 before = ""
                 continue
             last_hash = hash_links_and_mounts(_list_named_interfaces(state.config))
@@ -68,8 +69,13 @@ class LinkAndMountWatch(Subsystem):
         """Stop listening for link events."""
         self._links.close()
 
-    def _note_link_event(self, removed_addresses: frozenset[str] | None) -> None:
-        self._has_link_event |= removed_addresses is None
+    def _note_link_event(self, _removed_addresses: frozenset[str] | None) -> None:
+        self._has_link_event = True
+
+    def _is_repair_awaited(self, state: ClusterState) -> bool:
+        """Return True if a change here would cause a new attempt. An added address, as from DHCP, is no link event."""
+        me = self._dispatcher.participant.session.me.nodeid
+        return _is_retry_pending(state) or any(has_failed_in_failover(s, me) for s in state.services)
 
 
 def _get_state_if_idle(node: Participant) -> ClusterState | None:
