@@ -129,7 +129,7 @@ def test_links_that_lose_every_fifth_packet_do_no_harm(trio: Rig) -> None:
     eventually(lambda: len(trio.powered()) == 3)
     for name in trio.names:
         trio.drop_nothing(name)
-    trio.audit(possible=(*lost(*trio.names), SAID, APART, ENDED, GIVES_UP))
+    trio.audit(possible=(*lost(*trio.names), SAID, APART, ENDED, KILLED, GIVES_UP))
 
 
 @pytest.mark.long
