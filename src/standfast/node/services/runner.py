@@ -241,7 +241,7 @@ class ServiceRunner:
             self.tree.set_phase(TreePhase.FAILED)
             self._context.dispatch(CheckFailed(self.service, "it had failed before the daemon restarted"))
         else:
-            self.check_now(lambda _: True)
+            self._monitor.check_adopted()
 
     async def survey(self) -> ProbeResult:
         """Find out how much of the service runs here, whoever has started it."""

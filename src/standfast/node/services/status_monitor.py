@@ -21,7 +21,7 @@ from standfast.node.services.trees import TreePhase
 from standfast.node.services.walker import WalkResult
 from standfast.resources import checks
 from standfast.resources.failure_scope import find_restartable_subtree
-from standfast.resources.resource import ResourceKey, ResourceNode
+from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
 from standfast.resources.walk import FailureHandling, WalkTransition, begin_status_walk
 from standfast.wire.ledger import PART_DOWN, PARTS_RUN
 
@@ -84,7 +84,8 @@ class StatusMonitor:
         if self._suspended is not None:
             self._schedule = checks.continue_check_schedule(self._suspended, self._schedule)
             self._suspended = None
-        self._immediate_checks = set()
+        else:
+            self._immediate_checks = set()
         self.backoff.record_start()
         if not self._space_wait.keys:
             self._log_fully_running()
@@ -95,6 +96,17 @@ class StatusMonitor:
         self.check_now(self.exit_watch.watch_new_processes(root))
         if self._round is None:
             self.unwatched_ms = None
+
+    def check_adopted(self) -> None:
+        """Check all resources after `start` has taken them over from an earlier daemon.
+
+        Unless a process has ended, nothing tells when they last worked. That may have been a whole interval ago.
+        """
+        assert self._schedule is not None
+        if self._round is None:
+            intervals_ms = (timer.interval_ms for timer in self._schedule.timers if not timer.depth)
+            self.unwatched_ms = self._now_ms() - max(intervals_ms, default=0)
+        self.check_now({node.key for node in iter_subtree(self._runner.tree.get_monitored_root())})
 
     @property
     def has_backoff(self) -> bool:
@@ -118,16 +130,16 @@ class StatusMonitor:
             self._end_subtree_delay()
 
     def check_now(self, keys: set[ResourceKey]) -> None:
-        """Check these resources now, or as soon as the current round has finished."""
-        if self._runner.tree.root is None or self._schedule is None:
+        """Check these resources now, or after the current round, or after a change that keeps the service running."""
+        if self._runner.tree.root is None or (self._schedule is None and self._suspended is None):
             return
         self._immediate_checks |= keys
-        if self._immediate_checks and self._may_begin_round():
+        if self._schedule is not None and self._immediate_checks and self._may_begin_round():
             at_once = checks.restrict_schedule(
                 checks.build_probe_schedule(self._runner.tree.get_monitored_root()), self._immediate_checks
             )
             self._immediate_checks = set()
-            self._begin_round(structs.replace(at_once, tolerances=self._schedule.tolerances))
+            self._begin_round(structs.replace(at_once, tolerances=self._schedule.tolerances), is_extra=True)
 
     async def stop(self, cancel: asyncio.Future[None] | None = None) -> Outcome:
         """Stop monitoring. A round in progress gets ROUND_GRACE_S to finish.
@@ -137,7 +149,7 @@ class StatusMonitor:
         """
         self._restart_outcome = SUCCEEDED
         if self._schedule is not None:
-            self.unwatched_ms = self._now_ms()
+            self.unwatched_ms = self.unwatched_ms or self._now_ms()
         self._suspended = None if cancel is None else self._schedule
         self._schedule = None
         self.exit_watch.stop()
@@ -193,17 +205,17 @@ class StatusMonitor:
     def _start_due_round(self) -> None:
         assert self._schedule is not None
         if self._may_begin_round():
-            self._begin_round(self._schedule)
+            self._begin_round(self._schedule, is_extra=False)
         else:
             self._schedule = structs.replace(self._schedule, last_round_ms=self._now_ms())
             self._schedule_next_round()
 
-    def _begin_round(self, schedule: checks.StatusCheckSchedule) -> None:
+    def _begin_round(self, schedule: checks.StatusCheckSchedule, *, is_extra: bool) -> None:
         self.is_checking = True
         self._cancel_round = self._loop.create_future()
-        self._round = self._context.tasks.create_task(self._run_round(schedule))
+        self._round = self._context.tasks.create_task(self._run_round(schedule, is_extra=is_extra))
 
-    async def _run_round(self, schedule: checks.StatusCheckSchedule) -> None:
+    async def _run_round(self, schedule: checks.StatusCheckSchedule, *, is_extra: bool) -> None:
         root = self._runner.tree.get_monitored_root()
         now_ms = self._now_ms()
         late_ms, self.unwatched_ms = now_ms - (self.unwatched_ms or now_ms), None
@@ -230,6 +242,9 @@ class StatusMonitor:
         self.is_checking = False
         if self._schedule is None or walked.cancelled:
             self._restart_outcome = outcome if self._runner.tree.phase is TreePhase.CHANGING else SUCCEEDED
+            if is_extra and (walked.cancelled or not outcome.ok):  # a regular round stays due by itself
+                self._immediate_checks.update(timer.key for timer in schedule.timers)
+                self.unwatched_ms = now_ms - late_ms
             return
         after = walked.walk.schedule
         assert after is not None

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 from tests.support.async_waits import written
 
+from standfast.cluster.participant_events import CheckFailed
 from standfast.conf.load import load
 from standfast.ids import BootId
 from standfast.node.agents.executor import AgentExecutor
@@ -116,6 +117,27 @@ def test_adopted_service_is_not_recovered_without_permission(tmp_path):
         await asked.wait()
         assert (await host.run_task(A, "stop")).ok
         assert host.read_calls() == ["db.status", "db.stop"]
+
+    run_on_host(tmp_path, scenario)
+
+
+@pytest.mark.parametrize("is_changed", [False, True])
+def test_failure_of_an_adopted_service_is_reported_at_once_even_across_a_change(tmp_path, is_changed):
+    async def scenario(host):
+        host.configure('<part name="db"/>')
+        host.leave_tree()
+        write_initial_stop_record(host.place.boot_marker, BOOT, [B])
+        for name in ("status.fails", "status.hold", "recover.fails"):
+            (tmp_path / f"db.{name}").touch()
+        host.services.start_probes()
+        await host.events.get()
+        await written(tmp_path / "db.status")
+        if is_changed:
+            assert (await host.run_task(A, "apply_definition")).ok
+        (tmp_path / "db.status.hold").unlink()
+        failed = await asyncio.wait_for(host.events.get(), 30)  # the next regular check is due in 60 s
+        assert isinstance(failed, CheckFailed)
+        assert failed.unseen_ms >= 60_000
 
     run_on_host(tmp_path, scenario)
 
