@@ -70,6 +70,7 @@ Agents are left out: they read reports of programs and notes of their own, by fr
 """
 KERNELS = {
     "node/startstop/unit_handover.py:is_in_unit",
+    "node/daemon/health/link_and_mount_watch.py:_list_ipv6_interfaces",
     "node/files/boot_and_epoch.py:read_boot_id",
     "node/agents/memory_privilege.py:_oom_score",
     "node/services/address_conflicts.py:_read_arp_table",
