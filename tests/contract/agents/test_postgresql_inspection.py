@@ -17,7 +17,7 @@ from standfast.steps.postgresql.server import Postmaster, describe_lost_confinem
 from standfast.steps.postgresql.steps import run_step
 from standfast.wire.steps.postgresql_steps import CheckPostgresqlTarget, InspectPostgresql
 
-pytestmark = [*MARKS, pytest.mark.system]
+pytestmark = MARKS
 
 
 @pytest.fixture(name="server", scope="module")
