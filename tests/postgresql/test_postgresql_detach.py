@@ -11,7 +11,7 @@ from tests.contract.agents.postgresql_copies import MARKS, Copy, create_template
 from tests.support.waiting import eventually
 
 from standfast.wire.postgresql_names import derive_standby_name
-from standfast.wire.replica_agent import ReplicaState
+from standfast.wire.replica_agent import ReplicaReport, ReplicaState
 
 pytestmark = MARKS
 
@@ -87,37 +87,67 @@ def test_setting_of_the_agents_database_does_not_hide_that_of_the_server(templat
         a.wait_for(lambda report: report.has_passed_barrier and not report.has_drifted)
 
 
+def damage_received_wal(primary: Copy, standby: Copy, *, is_switched: bool = False) -> int:
+    """Suspend a standby's replay, and damage the WAL between two commits that it confirms. The primary then crashes.
+
+    Return the position of the second commit.
+    """
+    standby.follow(primary)
+    primary.synchronize(standby)
+    os.kill(standby.find_pid("startup"), signal.SIGSTOP)
+    primary.query("insert into t select generate_series(1, 2000)")
+    location = "select file_name, file_offset from pg_walfile_name_offset(pg_current_wal_insert_lsn())"
+    name, offset = primary.query(location).split("|")
+    primary.query("insert into t select generate_series(1, 2000)")
+    confirmed = int(primary.query("select flush_lsn - '0/0' from pg_stat_replication"))
+    if is_switched:
+        primary.query("select pg_switch_wal()")
+        eventually(
+            lambda: primary.query("select 1 from pg_stat_replication where flush_lsn = pg_current_wal_lsn()")
+        )
+    primary.crash()
+    with (standby.data / "pg_wal" / name).open("r+b") as segment:
+        segment.seek(int(offset))
+        segment.write(b"\x1f" * 64)
+    return confirmed
+
+
 @pytest.mark.parametrize("is_switched", [False, True], ids=["within a page", "at a page boundary"])
 def test_copy_with_damaged_wal_has_no_final_position_until_it_is_forced(
     template: Path, is_switched: bool
 ) -> None:
     with open_copies(template) as (a, b):
-        b.follow(a)
-        a.synchronize(b)
-        os.kill(startup := b.find_pid("startup"), signal.SIGSTOP)
-        a.query("insert into t select generate_series(1, 2000)")
-        location = "select file_name, file_offset from pg_walfile_name_offset(pg_current_wal_insert_lsn())"
-        name, offset = a.query(location).split("|")
-        a.query("insert into t select generate_series(1, 2000)")
-        if is_switched:
-            a.query("select pg_switch_wal()")
-            eventually(
-                lambda: a.query("select 1 from pg_stat_replication where flush_lsn = pg_current_wal_lsn()")
-            )
-        a.crash()
-        with (b.data / "pg_wal" / name).open("r+b") as segment:
-            segment.seek(int(offset))
-            segment.write(b"\x1f" * 64)
-        os.kill(startup, signal.SIGCONT)
+        confirmed = damage_received_wal(a, b, is_switched=is_switched)
+        os.kill(b.find_pid("startup"), signal.SIGCONT)
         b.give_order(requires_quorum=True, must_detach=True)
-        report = b.wait_for(lambda report: "cannot replay all WAL" in report.problem)
-        assert (report.state, report.is_detached) == (ReplicaState.RECOVERING, False)
-        assert not b.reach(ReplicaState.UNCONFIRMED).is_detached
-        assert ReplicaState.STANDBY not in b.states
+
+        def is_unconfirmed(report: ReplicaReport) -> bool:
+            assert not report.is_detached or report.position >= confirmed
+            return report.state is ReplicaState.UNCONFIRMED
+
+        report = b.wait_for(is_unconfirmed)
+        assert "cannot replay all WAL" in report.problem
+        assert ReplicaState.RECOVERING in b.states
+        assert not report.is_detached
         b.give_order(requires_quorum=True, must_detach=True, force=report.data_id)
-        b.wait_for(lambda report: report.is_detached)
+        b.wait_for(lambda report: report.is_detached and report.position < confirmed)
         b.promote()
         assert b.query("select count(*) from t") == "2000"
+
+
+def test_copy_that_is_elected_before_its_replay_finds_damaged_wal_is_not_promoted(template: Path) -> None:
+    """Until the replay reaches the damage, the copy reports all WAL that it has received, and can win an election."""
+    with open_copies(template) as (a, b):
+        confirmed = damage_received_wal(a, b)
+        b.give_order(requires_quorum=True, must_detach=True)
+        report = b.wait_for(lambda report: report.is_detached)
+        assert report.state is ReplicaState.STANDBY
+        assert report.position >= confirmed
+
+        os.kill(b.find_pid("startup"), signal.SIGCONT)
+        b.give_order(is_primary=True)
+        assert "has not finished its replay" in b.call("promote", expected=1)
+        assert b.query("select pg_is_in_recovery(), count(*) from t") == "t|2000"
 
 
 def test_copy_whose_wal_ends_in_an_incomplete_record_is_promoted(template: Path) -> None:
