@@ -431,6 +431,7 @@ def test_history_file_that_is_pending_during_the_next_promotion_is_recognized_in
     with open_copies(template, prepare=archive.prepare) as (a, b):
         b.follow(a)
         a.call("demote")
+        b.detach()  # or it may archive the new history file before the primary does
         a.promote()
         a.wait_for(lambda _: name in archive.list_names())
         b.follow(a)
