@@ -53,6 +53,7 @@ def test_failed_check_moves_the_address_once_the_other_node_has_its_own_address_
             site.shell(node, "ip link add front type veth peer name switch")
             site.shell(node, "ip link set front up && ip link set switch up")
             site.shell(node, f"ip address add 192.0.2.{number}/24 dev front")
+            site.shell(node, f"ip address add fd02::{number}/64 dev front")  # stays, unlike the IPv4 address
             site.shell(node, "ip link add server type veth peer name plug")
             site.shell(node, "ip link set server up && ip link set plug up")
         for command in (
@@ -68,3 +69,22 @@ def test_failed_check_moves_the_address_once_the_other_node_has_its_own_address_
         site.passes(6000)  # until the link watch has reported the loss, and that attempt has failed too
         site.shell(backup, "ip address add 192.0.2.2/24 dev front")
         eventually(lambda: " 192.0.2.150/24 " in site.shell(backup, "ip address show front"))
+
+
+def test_address_returns_with_its_link_while_another_service_waits() -> None:
+    with open_site(2) as site:
+        (node,) = site.others(site.holder)
+        site.shell(node, "ip link add front type veth peer name switch")
+        site.shell(node, "ip link set front up && ip link set switch up")
+        site.shell(node, "ip address add 192.0.2.1/24 dev front")
+        create = "standfast service create front requires=quorum --resource ip address=192.0.2.150/24"
+        site.shell(node, f"{create} --yes --wait")
+        for name in site.names:
+            site.drop_input(name, "udp dport 5405")
+        site.logs("the start is waiting")
+        site.shell(node, "ip link set switch down")
+        eventually(lambda: "will be retried" in site.shell(node, "standfast why front"))
+        site.shell(node, "ip link set switch up")
+        since_ms = now_ms()
+        eventually(lambda: " 192.0.2.150/24 " in site.shell(node, "ip address show front"))
+        assert now_ms() - since_ms < RETRY_START_MS / 2

@@ -8,21 +8,20 @@ import fcntl
 import os
 import socket
 import struct
+from contextlib import closing, suppress
 from pathlib import Path
 
 from standfast.checksums import compute_checksum
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import LinksAndMountsChecked
 from standfast.cluster.state import ClusterState
-from standfast.conf.model import Cluster, walk_resources
-from standfast.conf.syntax.values import parse_zone
+from standfast.linux.address_table import AddressTable
 from standfast.linux.mount_table import list_mounts
 from standfast.node.daemon.exit_reason import ExitReason
+from standfast.node.daemon.health.link_returns import Attachment, LinkReturns, awaits_repair
 from standfast.node.daemon.participant_loop import EventDispatcher
 from standfast.node.daemon.subsystem import Subsystem
 from standfast.node.services.linkwatch import LinkWatch
-from standfast.services.identity_cache import cache_by_identity
-from standfast.services.scheduler.tracked_checks import has_failed_in_failover
 from standfast.services.work.reconcile import Phase
 
 POLL_S = 1.0
@@ -40,30 +39,40 @@ class LinkAndMountWatch(Subsystem):
     def __init__(self, dispatcher: EventDispatcher) -> None:
         self._dispatcher = dispatcher
         self._has_link_event = False
+        self._returns = LinkReturns()
         self._links = LinkWatch(self._note_link_event)
 
     async def run(self) -> None:
         """Poll links and mounts after a link event, and while a repair is awaited, until cancelled.
 
-        A lost link is reported before a service fails for it. Otherwise a quick return would not count as a change.
+        The report is their fingerprint, followed by the number of times that the link of a virtual IP has returned.
         """
-        reported, before, again_at = "", "", 0.0
+        reported, stable, before, again_at = "", "", "", 0.0
         loop = asyncio.get_running_loop()
         self._links.start()
+        self._sample_attachments()
         while True:
             await asyncio.sleep(POLL_S)
-            state = _get_state_if_idle(self._dispatcher.participant)
-            if state is None or not (self._has_link_event or self._is_repair_awaited(state)):
+            node = self._dispatcher.participant
+            if (state := node.session.state) is None:
                 before = ""
                 continue
-            last_hash = hash_links_and_mounts(_list_named_interfaces(state.config))
-            is_due = loop.time() >= again_at or not _is_retry_pending(state)
-            # Require two equal samples, to ignore an agent's temporary mounts during a start attempt.
-            if last_hash == before and last_hash != reported and is_due:
-                reported, again_at = last_hash, loop.time() + PAUSE_S
-                self._dispatcher.dispatch(LinksAndMountsChecked(seen=last_hash))
-            self._has_link_event &= last_hash != reported
-            before = last_hash
+            me = node.session.me.nodeid
+            is_awaited = _is_retry_pending(state) or any(awaits_repair(s, me) for s in state.services)
+            if is_awaited:  # an added address, as from DHCP, is no link event
+                self._sample_attachments()
+            self._returns.update(state, me)
+            # Require two equal samples while idle, to ignore an agent's temporary mounts during a start attempt.
+            sample = (
+                hash_links_and_mounts() if (is_awaited or self._has_link_event) and _is_idle(node) else ""
+            )
+            if sample and sample == before:
+                stable, self._has_link_event = sample, False
+            before = sample
+            seen = f"{stable}+{self._returns.count}" if self._returns.count else stable
+            if seen != reported and (loop.time() >= again_at or not _is_retry_pending(state)):
+                reported, again_at = seen, loop.time() + PAUSE_S
+                self._dispatcher.dispatch(LinksAndMountsChecked(seen=seen))
 
     async def close(self, _exit_reason: ExitReason) -> None:
         """Stop listening for link events."""
@@ -71,16 +80,15 @@ class LinkAndMountWatch(Subsystem):
 
     def _note_link_event(self, _removed_addresses: frozenset[str] | None) -> None:
         self._has_link_event = True
+        self._sample_attachments()
 
-    def _is_repair_awaited(self, state: ClusterState) -> bool:
-        """Return True if a change here would cause a new attempt. An added address, as from DHCP, is no link event."""
-        me = self._dispatcher.participant.session.me.nodeid
-        return _is_retry_pending(state) or any(has_failed_in_failover(s, me) for s in state.services)
+    def _sample_attachments(self) -> None:
+        with suppress(OSError):  # the next sample makes up for it
+            self._returns.add_sample(_list_attachments())
 
 
-def _get_state_if_idle(node: Participant) -> ClusterState | None:
-    is_idle = all(work.phase in _IDLE_PHASES for work in node.own_work.services)
-    return node.session.state if is_idle else None
+def _is_idle(node: Participant) -> bool:
+    return all(work.phase in _IDLE_PHASES for work in node.own_work.services)
 
 
 def _is_retry_pending(state: ClusterState) -> bool:
@@ -88,20 +96,24 @@ def _is_retry_pending(state: ClusterState) -> bool:
     return has_failed_fencing or any(service.retry_at_ms is not None for service in state.services)
 
 
-@cache_by_identity
-def _list_named_interfaces(config: Cluster) -> frozenset[str]:
-    """Return the interfaces that ip resources name. They need no address of their own."""
-    elements = walk_resources((*config.rm.resources, *(service.element for service in config.rm.services)))
-    return frozenset(
-        parse_zone(element.get("address") or "") or element.get("prefer_interface") or ""
-        for element in elements
-        if element.type == "ip"
-    )
+def _list_attachments() -> frozenset[Attachment]:
+    """Return the interfaces that have a link, and their addresses. Raises OSError."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock, closing(AddressTable()) as table:
+        names = {
+            index: name for index, name in socket.if_nameindex() if _has_link(sock, name, needs_ipv4=False)
+        }
+        addresses = (address for address in table.list_addresses() if address.index in names)
+        return frozenset(
+            (
+                *map(Attachment, names.values()),
+                *(Attachment(names[a.index], f"{a.local}/{a.prefix}") for a in addresses),
+            )
+        )
 
 
-def hash_links_and_mounts(named: frozenset[str]) -> str:
-    """Return a hash of the mounted file systems, and of the interfaces that have a link and an address or are `named`."""
-    used = named | _list_ipv6_interfaces()
+def hash_links_and_mounts() -> str:
+    """Return a hash of the mounted file systems, and of the interfaces that have a link and an address."""
+    used = _list_ipv6_interfaces()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         names = (name for _, name in socket.if_nameindex())
         links = sorted(name for name in names if _has_link(sock, name, needs_ipv4=name not in used))
