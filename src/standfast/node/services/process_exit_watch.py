@@ -43,6 +43,7 @@ class ProcessExitWatch:
         self._on_exit = on_exit
         self._loop = asyncio.get_running_loop()
         self._descriptors: dict[tuple[ResourceKey, _RecordedProcess], int] = {}
+        self._ended: dict[ResourceKey, set[_RecordedProcess]] = {}  # reported, and still in the PID file
         self._exits: dict[ResourceKey, int] = {}  # how the first process of each resource ended
         self._notified_at: dict[ResourceKey, float] = {}
         self._pending: dict[ResourceKey, asyncio.TimerHandle] = {}
@@ -50,6 +51,7 @@ class ProcessExitWatch:
     def watch_new_processes(self, root: ResourceNode) -> set[ResourceKey]:
         """Start watching newly recorded processes, and return the resources of which one has already exited.
 
+        Each exit is reported once, because a status check that ignores it would otherwise be repeated forever.
         A resource without a PID file is monitored only by its regular status checks.
         """
         return {node.key for node in iter_subtree(root) if not self._watch(node)}
@@ -63,6 +65,7 @@ class ProcessExitWatch:
         self._pending = {}
         self._notified_at = {}
         self._pid_files = {}
+        self._ended = {}
         self._exits = {}
 
     def get_returncode(self, key: ResourceKey) -> int | None:
@@ -76,12 +79,14 @@ class ProcessExitWatch:
         }
 
     def _watch(self, node: ResourceNode) -> bool:
-        """Watch the processes of one resource. Return False if a recorded process has already exited."""
+        """Watch the processes of one resource. Return False if a new one has already exited."""
         all_alive = True
         instance = f"{node.type}:{node.name}"
         if instance not in self._pid_files:  # cached, because the path is needed after every check
             self._pid_files[instance] = Path(self._paths.get_resource_pid_file(instance))
-        for recorded in _read_pid_file(self._pid_files[instance]):
+        processes = set(_read_pid_file(self._pid_files[instance]))
+        ended = self._ended[node.key] = self._ended.get(node.key, set()) & processes
+        for recorded in processes - ended:
             watched = (node.key, recorded)
             if watched in self._descriptors:
                 continue
@@ -90,6 +95,7 @@ class ProcessExitWatch:
             except OSError:
                 continue
             if descriptor is None:
+                ended.add(recorded)
                 all_alive = False
                 continue
             self._descriptors[watched] = descriptor
@@ -101,6 +107,11 @@ class ProcessExitWatch:
         if (returncode := read_returncode(self._descriptors[watched], *recorded)) is not None:
             self._exits.setdefault(key, returncode)
         self._unwatch(watched)
+        self._ended[key].add(recorded)
+        self.report_exit(key)
+
+    def report_exit(self, key: ResourceKey) -> None:
+        """Call `on_exit` for a resource, at most once in PAUSE_S."""
         if key not in self._pending:
             wait_s = self._notified_at.get(key, -PAUSE_S) + PAUSE_S - self._loop.time()
             if wait_s > 0:

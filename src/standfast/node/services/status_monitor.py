@@ -92,7 +92,6 @@ class StatusMonitor:
         self._is_news = True
         self._context.units.watch_units(root)
         self._schedule_next_round()
-        # Only done here: otherwise a check that ignores a dead process would trigger itself forever.
         self.check_now(self.exit_watch.watch_new_processes(root))
         if self._round is None:
             self.unwatched_ms = None
@@ -269,8 +268,10 @@ class StatusMonitor:
             self._log_fully_running()
         self.report_stopped_parts()
         self.exit_watch.forget_exits(self._immediate_checks.union(self._waiting or ()))
-        self.exit_watch.watch_new_processes(root)  # a service manager may have replaced a process that ended
         self.check_now(set())
+        # A restart in place or a service manager may have replaced a process, and the new one may have ended too.
+        for key in self.exit_watch.watch_new_processes(root):
+            self.exit_watch.report_exit(key)
 
     def report_stopped_parts(self) -> None:
         """Tell the cluster which resources are stopped while the rest runs, or that none is any longer."""

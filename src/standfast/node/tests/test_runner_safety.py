@@ -3,6 +3,7 @@
 import asyncio
 import os
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 import pytest
 from tests.support.async_waits import written
@@ -17,9 +18,11 @@ from standfast.node.files.boot_and_epoch import write_initial_stop_record
 from standfast.node.files.node_paths import build_node_paths, create_node_directories
 from standfast.node.services.all_services import LocalServiceManager
 from standfast.node.services.gate import AgentCallGate
+from standfast.node.services.process_exit_watch import PAUSE_S
 from standfast.node.services.trees import ServiceDefinitions, TreePhase, TreeStore
 from standfast.node.services.unitwatch import SystemdUnitMonitor
 from standfast.node.services.walker import ResourceTreeWalker
+from standfast.wire.paths import paths_under
 
 BOOT = BootId("one")
 A, B = "service:a", "service:b"
@@ -138,6 +141,28 @@ def test_failure_of_an_adopted_service_is_reported_at_once_even_across_a_change(
         failed = await asyncio.wait_for(host.events.get(), 30)  # the next regular check is due in 60 s
         assert isinstance(failed, CheckFailed)
         assert failed.unseen_ms >= 60_000
+
+    run_on_host(tmp_path, scenario)
+
+
+def test_process_that_ends_during_its_restart_in_place_is_checked_at_once_and_only_once(tmp_path):
+    async def scenario(host):
+        host.configure('<part name="db" __independent_subtree="1"/>')
+        await host.run_task(A, "start")
+        for name in ("status.fails", "recover.fails", "start.hold"):
+            (tmp_path / f"db.{name}").touch()
+        (tmp_path / "db.start").unlink()
+        host.services.get_runner(A).check_now(lambda _: True)
+        await written(tmp_path / "db.start")
+        pid_file = Path(paths_under(host.place.prefix).get_resource_pid_file("part:db"))
+        pid_file.parent.mkdir(parents=True, exist_ok=True)
+        pid_file.write_text(f"{os.getpid()} 0\n")  # an earlier process with this PID
+        for name in ("status.fails", "status", "start.hold"):
+            (tmp_path / f"db.{name}").unlink()
+
+        await asyncio.wait_for(written(tmp_path / "db.status"), 30)  # the next regular check is due in 60 s
+        await asyncio.sleep(3 * PAUSE_S)
+        assert host.read_calls()[-2:] == ["db.start", "db.status"]
 
     run_on_host(tmp_path, scenario)
 
