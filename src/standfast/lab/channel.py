@@ -71,6 +71,9 @@ def receive(connection: socket.socket) -> tuple[bytes, list[int]]:
         data, descriptors, _, _ = socket.recv_fds(connection, MESSAGE_BYTES_MAX, _DESCRIPTORS_MAX)
     except ConnectionError:
         return b"", []
+    # A machine that boots meanwhile would otherwise keep a command's pipes open.
+    for descriptor in descriptors:
+        os.set_inheritable(descriptor, False)
     return data, descriptors
 
 
