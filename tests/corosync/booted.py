@@ -10,7 +10,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from subprocess import CompletedProcess
 
@@ -294,7 +294,8 @@ class BootedMachine:
         """Switch it off as it is."""
         if self._process is not None:
             if self._first and self.is_on:
-                os.kill(self._first, signal.SIGKILL)
+                with suppress(ProcessLookupError):  # it has just switched itself off
+                    os.kill(self._first, signal.SIGKILL)
             self._process.wait(WAIT_S_MAX)
             self._process = None
 
