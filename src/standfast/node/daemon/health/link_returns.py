@@ -4,7 +4,7 @@ Comparing two fingerprints of the links is not enough. A link can fail and retur
 arrives while the service is still being tried on another node ends no retry delay.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from ipaddress import ip_address, ip_interface
 
 from msgspec import Struct
@@ -33,6 +33,7 @@ class LinkReturns:
         self.count = 0
         self._attachments: frozenset[Attachment] | None = None
         self._gained: set[Attachment] = set()  # since the last update
+        self._returned: set[Attachment] = set()  # the reasons for `_owed`
         self._owed: set[ServiceName] = set()  # had failed, or were being started, when something returned
 
     def add_sample(self, attachments: frozenset[Attachment]) -> None:
@@ -40,11 +41,15 @@ class LinkReturns:
         if self._attachments is not None:
             self._gained = (self._gained | (attachments - self._attachments)) & attachments
         self._attachments = attachments
+        self._returned &= attachments
+        if not self._returned:  # such as an interface that a failed start has created and removed
+            self._owed = set()
 
     def update(self, state: ClusterState, me: NodeId) -> None:
         """Raise the count if a service awaits a repair, and its last attempt may have begun before a return."""
         gained, self._gained = self._gained, set()
-        if gained and _can_carry_virtual_ip(gained, _list_virtual_ips(state.config)):
+        if useful := {one for one in gained if _can_carry_virtual_ip(one, _list_virtual_ips(state.config))}:
+            self._returned = self._returned | useful if self._owed else useful
             self._owed = {service.name for service in state.services}
         if not self._owed:
             return
@@ -59,22 +64,19 @@ def awaits_repair(service: ServiceRecord, me: NodeId) -> bool:
     return service.intent is None and (service.retry_at_ms is not None or has_failed_in_failover(service, me))
 
 
-def _can_carry_virtual_ip(gained: Iterable[Attachment], virtual_ips: Collection[VirtualIp]) -> bool:
-    """Return True if there is an interface that a virtual IP names, or a static address in the subnet of one.
+def _can_carry_virtual_ip(attachment: Attachment, virtual_ips: Collection[VirtualIp]) -> bool:
+    """Return True for an interface that a virtual IP names, or a static address in the subnet of one.
 
     Virtual IPs themselves and the interfaces of guests do not count, because every failing start may add them.
     """
-    floating = {vip.local for vip in virtual_ips}
-    for attachment in gained:
-        if not attachment.address:
-            if any(vip.interface == attachment.interface for vip in virtual_ips):
-                return True
-        elif normalize_address(attachment.address) not in floating:
-            subnet = ip_interface(attachment.address).network
-            candidates = (vip for vip in virtual_ips if vip.interface in {"", attachment.interface})
-            if any(ip_address(vip.local) in subnet for vip in candidates):
-                return True
-    return False
+    if not attachment.address:
+        return any(vip.interface == attachment.interface for vip in virtual_ips)
+    if normalize_address(attachment.address) in {vip.local for vip in virtual_ips}:
+        return False
+    subnet = ip_interface(attachment.address).network
+    return any(
+        vip.interface in {"", attachment.interface} and ip_address(vip.local) in subnet for vip in virtual_ips
+    )
 
 
 @cache_by_identity

@@ -66,3 +66,15 @@ def test_return_during_an_attempt_counts_only_once_that_attempt_has_failed(start
     assert count_after(samples, trying) == 0
     assert count_after(samples, trying, failed(started), trying, failed(started)) == 1
     assert count_after(samples, trying, started, failed(started)) == 0
+
+
+def test_interface_that_a_failed_attempt_creates_and_removes_does_not_count(started: ClusterState) -> None:
+    returns = LinkReturns()
+    for sample, state in (
+        ({STATIC}, started),
+        ({STATIC, Attachment("eth2")}, tried_elsewhere(started)),
+        ({STATIC}, failed(started)),
+    ):
+        returns.add_sample(frozenset(sample))
+        returns.update(state, ME)
+    assert returns.count == 0
