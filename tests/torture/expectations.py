@@ -1,6 +1,7 @@
 """What the cluster has acknowledged, and which servers must or must not run as a result."""
 
 from collections.abc import Collection, Mapping
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from itertools import pairwise
 
@@ -18,6 +19,7 @@ class Decision:
     value: bool | None = None  # None: not acknowledged, or expired, so that either outcome is correct
     permanent: bool = False
     witnesses: dict[str, str] = field(default_factory=dict)  # boot IDs of running nodes that know of it
+    former_witnesses: set[str] = field(default_factory=set)  # have rebooted, left or been fenced since
     forbids_launch: bool = False  # False while a start from before the command may be in progress
 
 
@@ -42,6 +44,9 @@ class Expectations:
         """Expire temporary decisions that no running node knows, and those about services that may have been removed."""
         self._pass_on_decisions()
         for (flag, subject), decision in self.decisions.items():
+            decision.former_witnesses.update(
+                node for node, _ in decision.witnesses.items() - boot_ids.items()
+            )
             decision.witnesses = dict(decision.witnesses.items() & boot_ids.items())
             removed = flag != DRAINED and any(
                 subject not in map_servers(services).values()
@@ -62,12 +67,17 @@ class Expectations:
                     if self.get_flag(flag, before[server]) is not False:
                         self.decisions.setdefault((flag, name), Decision())
 
-    def find_prohibition(self, server: str, node: str) -> str:
-        """Name the acknowledged decision that forbids launching the server on the node, or return ""."""
+    def find_prohibition(self, server: str, node: str, unreachable: AbstractSet[str] = frozenset()) -> str:
+        """Name the acknowledged decision that forbids launching the server on the node, or return "".
+
+        A node that has forgotten a temporary decision cannot learn it again from the `unreachable` nodes.
+        """
         owners = {map_servers(services).get(server) for services in self.versions.values()} - {None}
         for (flag, subject), decision in self.decisions.items():
             applies = subject == node if flag == DRAINED else owners == {subject}
-            if applies and decision.value and decision.forbids_launch and decision.witnesses:
+            has_forgotten = node in decision.former_witnesses and not decision.permanent
+            witnesses = decision.witnesses.keys() - (unreachable if has_forgotten else ())
+            if applies and decision.value and decision.forbids_launch and witnesses:
                 return f"{subject} is {flag}"
         return ""
 
@@ -110,3 +120,4 @@ class Expectations:
         self.versions = {number: one for number, one in self.versions.items() if number >= version}
         for decision in self.decisions.values():
             decision.witnesses, decision.forbids_launch = dict(boot_ids), True
+            decision.former_witnesses.clear()

@@ -121,3 +121,22 @@ def test_overlap_needs_requires_quorum_on_both_nodes_and_a_recent_loss() -> None
     for case in ((1, 2, 0), (2, 1, 0), (2, 2, MERGE_S + 1)):
         with pytest.raises(Violation, match="ran twice"):
             judge_overlap(*case)
+
+
+@pytest.mark.parametrize(
+    ("permanent", "boot", "unreachable", "is_forbidden"),
+    [
+        (False, "second", {"n1"}, False),
+        (False, "second", set(), True),
+        (False, "first", {"n1"}, True),
+        (True, "second", {"n1"}, True),
+    ],
+)
+def test_only_a_rebooted_node_that_is_cut_off_may_ignore_a_temporary_decision(
+    permanent: bool, boot: str, unreachable: set[str], is_forbidden: bool
+) -> None:
+    expected = Expectations(make_services())
+    expected.decisions[DISABLED, "a"] = Decision(True, permanent)
+    expected.confirm_state(1, {"n1": "first", "n2": "first"})
+    expected.expire_decisions({"n1": "first", "n2": boot})
+    assert bool(expected.find_prohibition("db", "n2", unreachable)) == is_forbidden

@@ -78,7 +78,7 @@ class OverlapJudge(Judge):
 class QuorumTrial(Trial):
     def __init__(self, **arguments) -> None:
         super().__init__(**arguments)
-        self.judge = OverlapJudge(self.expected.find_prohibition, self._is_waived)
+        self.judge = OverlapJudge(self._find_prohibition, self._is_waived)
         self._versions: dict[int, Services] = {}
 
     def observe(self) -> None:
@@ -88,6 +88,10 @@ class QuorumTrial(Trial):
         known = len(self.judge.overlaps)
         super().observe()
         self.counts["overlap"] += len(self.judge.overlaps) - known
+
+    def _find_prohibition(self, server: str, node: str) -> str:
+        unreachable = {other for other in self.names if frozenset((node, other)) in self.causes.links}
+        return self.expected.find_prohibition(server, node, unreachable)
 
     def _is_waived(self, server: str, version: int) -> bool | None:
         if server.startswith(MARKER):
