@@ -3,12 +3,12 @@
 import json
 import re
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from tests.torture.judge import Event, Violation
 from tests.torture.trial import Injection, Trial
-from tests.torture.workload import map_servers
+from tests.torture.workload import MARKER, map_servers
 
 from standfast.devtools.simulation.config.structural_edits import Services
 
@@ -109,10 +109,12 @@ def find_mismatch(gap: Gap, service: str, report: Report, injections: Sequence[I
 def check_report(trial: Trial, since_s: float, versions: Mapping[int, Services]) -> None:
     """Check the interruptions that began after `since_s` against the report of every node; raises Violation."""
     journal = (trial.workload.directory / "journal").read_text().split("\n")[:-1]
+    events = [Event(*line.split()) for line in journal]
+    servers = {event.server for event in events}
     gaps = [
         (gap, service)
-        for gap in find_gaps(Event(*line.split()) for line in journal)
-        if gap.from_s > since_s and (service := _find_service(trial, gap, versions))
+        for gap in find_gaps(events)
+        if gap.from_s > since_s and (service := _find_service(trial, gap, versions, servers))
     ]
     deadline = time.monotonic() + SYNC_TIMEOUT_S
     for node in trial.names if gaps else ():
@@ -139,14 +141,17 @@ def _compare_report(trial: Trial, node: str, gaps: Sequence[tuple[Gap, str]]) ->
     return ""
 
 
-def _find_service(trial: Trial, gap: Gap, versions: Mapping[int, Services]) -> str:
-    """Return the server's service, or "" if an update around the gap gave the server to another service or to none."""
+def _find_service(trial: Trial, gap: Gap, versions: Mapping[int, Services], servers: Container[str]) -> str:
+    """Return the server's service, or "" if an update around the gap gave the server to another service or to none.
+
+    A version whose marker is not among the `servers` that have run may have been refused.
+    """
     services: set[str | None] = set()
     for version, configured in sorted(versions.items(), reverse=True):
         submitted_s = (trial.workload.directory / f"{version}.conf").stat().st_mtime
         if submitted_s < gap.until_s:
             services.add(map_servers(configured).get(gap.server))
-        if submitted_s < gap.from_s - UPDATE_S:
+        if submitted_s < gap.from_s - UPDATE_S and f"{MARKER}{version}" in servers:
             break
     return f"service:{services.pop()}" if len(services) == 1 and None not in services else ""
 
