@@ -48,7 +48,7 @@ class LinkReturns:
     def update(self, state: ClusterState, me: NodeId) -> None:
         """Raise the count if a service awaits a repair, and its last attempt may have begun before a return."""
         gained, self._gained = self._gained, set()
-        if useful := {one for one in gained if _can_carry_virtual_ip(one, _list_virtual_ips(state.config))}:
+        if useful := {new for new in gained if _can_carry_virtual_ip(new, _list_virtual_ips(state.config))}:
             self._returned = self._returned | useful if self._owed else useful
             self._owed = {service.name for service in state.services}
         if not self._owed:
