@@ -72,11 +72,15 @@ class Shelter:
             raise AssertionError(f"not all are started on {name}: {seen}") from None
 
     def mounted(self, on: str) -> set[str]:
-        """The block devices that a node has mounted."""
+        """The loop devices that a node has mounted, except those that it has inherited from the host."""
         lines = self.shell(on, "cat /proc/self/mountinfo").splitlines()
-        return {
-            source for line in lines if (source := line.split(" - ")[1].split()[1]).startswith("/dev/loop")
-        }
+        return _list_loop_devices(lines) - _list_loop_devices(
+            Path("/proc/self/mountinfo").read_text().splitlines()
+        )
+
+
+def _list_loop_devices(mounts: list[str]) -> set[str]:
+    return {source for line in mounts if (source := line.split(" - ")[1].split()[1]).startswith("/dev/loop")}
 
 
 @contextmanager
