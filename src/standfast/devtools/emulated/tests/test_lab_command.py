@@ -27,7 +27,7 @@ def test_directory_option_is_found(line, directory):
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        ("--nodes 0", "invalid choice: 0"),
+        ("--nodes 0", "argument --nodes: invalid choice"),
         ("--debian 11", "choose from"),
         ("--nodes 3 --no-cluster", "not allowed with"),
         ("--postgres", "unrecognized arguments: --postgres"),
