@@ -220,11 +220,20 @@ def _has_stuck_copy(world: ExploredWorld, nodeid: int) -> bool:
 
 
 def _is_overlap_shown(world: ExploredWorld, pair: tuple[int, int]) -> bool:
-    """Return True in maintenance mode, which stops nothing, if the status names each service that both nodes run."""
+    """Return True in maintenance mode, which stops nothing, if the status names every service with a shared resource.
+
+    Each shared resource must belong to a service that is shown as running twice. If an edit has moved it to another
+    service in the meantime, that one runs only once, and must be shown as waiting for the handover.
+    """
     first, second = map(world.machines.get, pair)
-    shared = [name for name, tree in first.trees.items() if tree & first.active & second.active]
-    is_shown = all(_has_warning(world, name, SECOND_INSTANCE) for name in shared)
-    return bool(shared and first.state and first.state.maintenance) and is_shown
+
+    def is_shown(resource: str) -> bool:
+        owners = {name for m in (first, second) for name, tree in m.trees.items() if resource in tree}
+        doubled = {name for name in owners if _has_warning(world, name, SECOND_INSTANCE)}
+        return bool(doubled) and all(_has_warning(world, name, _HANDOVER) for name in owners - doubled)
+
+    shared = first.active & second.active
+    return bool(shared and first.state and first.state.maintenance) and all(map(is_shown, shared))
 
 
 def _are_stops_stuck(first: ExploredMachine, second: ExploredMachine) -> bool:

@@ -23,6 +23,7 @@ NO_DEVICE, FLOATING = "two mixed-no-device", "two quorum-no-device"
 THREE, DETACH, LEASES = "three follower", f"three {DETACH_WORKLOAD}", "leases mixed"
 PENDING_UPDATE = "isolate 1; maintenance-on; resource-move 2; reconnect"
 SECOND_INSTANCE = "maintenance-on; isolate 1; maintenance-off; maintenance-on; reconnect"
+MOVED_BESIDE_SECOND_INSTANCE = SECOND_INSTANCE.replace("maintenance-off", "maintenance-off; resource-move")
 STRANDED = "resource-move; power-loss 2; resource-move"
 LOST_UPDATE = "toggle-requires; isolate 1; resource-move; toggle-requires 2; reconnect"
 
@@ -41,6 +42,9 @@ EXCEPTIONS = [
     ("V1 the database cannot be stopped", DETACH,
      "stops-fail 1; cluster-stop; cluster-start", "stops-fail 1; crash db ! run vip 1 2"),
     ("V1 the status shows both instances", FLOATING, SECOND_INSTANCE, f"{SECOND_INSTANCE} ! hide-problems"),
+    *((f"V1 a resource has moved, and the status shows the {topic}", FLOATING,
+       MOVED_BESIDE_SECOND_INSTANCE, f"{MOVED_BESIDE_SECOND_INSTANCE} ! hide-warning {topic}")
+      for topic in ("second-instance", "handover")),
     ("V2 the cluster had a problem", NO_DEVICE, "lock; power-loss 2 ! halt web", "lock; unlock; power-loss 2 ! halt web"),
     ("V2 no daemon was running", NO_DEVICE,
      "cluster-stop; power-loss 2 ! halt web", "cluster-stop; cluster-start; power-loss 2 ! halt web"),
@@ -216,6 +220,9 @@ class Falsifier:
 
     def hide_problems(self) -> None:
         self._world.problems = []
+
+    def hide_warning(self, topic: str) -> None:
+        self._world.problems = [p for p in self._world.problems if not p.key.startswith(topic)]
 
     def undo_disable(self, word: str) -> None:
         self._change_record(word, state=ServiceState.STOPPED)
