@@ -12,6 +12,7 @@ from tests.boot.emulated_node import SERIAL, rack_at
 from tests.boot.own_image import put_image
 from tests.boot.test_boot_server import FOLDERS
 from tests.boot.tiny_image import UP, tiny_parts
+from tests.support.waiting import eventually
 
 from standfast.devtools.emulated.kernel_package import fetch_kernel, get_cache_directory
 
@@ -126,3 +127,11 @@ def test_what_is_not_its_own_boot_servers_is_refused(core, refused, node, reason
     assert reason in refused[node]
     assert UP not in refused[node]
     assert reason in core.must("status")
+
+
+@pytest.mark.long
+def test_machine_that_fits_the_image_but_not_the_cluster_software_is_refused(core, rack) -> None:
+    mac = "00:0c:29:10:52:d9"
+    core.must("node", "add", "vapp6", "--mac", mac)
+    assert UP not in rack.switch_on(mac, serial=f"{SERIAL}small", memory=256).wait_for(REFUSED, UP)
+    eventually(lambda: re.search(r"vapp6 .*failed to boot: .* MB are free; add memory", core.must("status")))

@@ -22,6 +22,7 @@ from standfast.boot.image.store import ImageStore
 from standfast.boot.site.paths import boot_paths_under
 from standfast.boot.site.settings import Site
 from standfast.boot.site_key import make_site_key
+from standfast.devtools.emulated.boot_site import MEMORY_MIB
 from standfast.devtools.emulated.kernel_package import get_cache_directory
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(3600)]
@@ -107,7 +108,9 @@ def test_two_machines_without_disks_become_a_cluster(store, image) -> None:
         core.must("node", "add", "vapp[1-2]", "--mac", ",".join(MACS))
         shutil.copytree(image, core.path(f"/srv/www/img/{image.name}"))
         core.must("image", "use", image.name)
-        consoles = [rack.switch_on(mac, serial=f"standfast:of the machine {mac}") for mac in MACS]
+        consoles = [
+            rack.switch_on(mac, serial=f"standfast:of the machine {mac}", memory=MEMORY_MIB) for mac in MACS
+        ]
         end = time.monotonic() + 1200
         while core.must("status").count("is in the cluster") < 2:
             assert time.monotonic() < end, core.must("status") + consoles[0].text()

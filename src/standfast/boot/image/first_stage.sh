@@ -135,11 +135,14 @@ digest() {
   echo "${sum%% *}"
 }
 
+# What the system, corosync and an idle daemon need. With less, the kernel kills corosync, which locks its memory.
+PROGRAMS_MB=224
+
 # need_memory KB WHAT REMEDY
 need_memory() {
   free="$(awk '/^MemAvailable/ { print $2 }' /proc/meminfo)"
-  [ "$free" -gt $(($1 + 65536)) ] ||
-    give_up "$2 needs $(($1 / 1024)) MB of memory beside what programs need, and only $((free / 1024)) MB are free; $3"
+  [ "$free" -gt $(($1 + PROGRAMS_MB * 1024)) ] ||
+    give_up "$2 needs $(($1 / 1024)) MB of memory and the cluster software $PROGRAMS_MB MB, but only $((free / 1024)) MB are free; $3"
 }
 
 # The layers of the root, each checked against the signed list of the image's files.
