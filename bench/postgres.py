@@ -223,7 +223,8 @@ class Comparison:
         with ExitStack() as stack:
             for name, table in tables.items():
                 self._query(name, f"create table {table} (n int primary key)")
-                readers[name] = stack.enter_context(run_client(self.lab, *self._clients[name], table))
+                hosts, options = self._clients[name]
+                readers[name] = stack.enter_context(run_client(self.lab, hosts, options, table))
             wait_for_rows()
             time.sleep(phase_s if self.patroni.name in clients else 0)
             cause_fault()

@@ -1,18 +1,14 @@
 """Decodes external input into records, with a size limit and a single exception type.
 
-Besides its own errors, msgspec raises RecursionError beyond 1000 levels of nesting, even in unknown fields,
-and UnicodeDecodeError for invalid UTF-8. All become UnreadableError.
+Besides its own errors, msgspec raises RecursionError for deep nesting, even in unknown fields. The limit depends on
+the version of Python. Both become UnreadableError.
 """
 
-from _thread import allocate_lock
 from typing import TypeVar
 
 from msgspec import DecodeError, json, msgpack
 
 T = TypeVar("T")
-
-# msgspec caches a type's description before it is complete. Another thread that decodes with it crashes the process.
-_DECODER_LOCK = allocate_lock()
 
 
 class UnreadableError(DecodeError):
@@ -23,8 +19,7 @@ def from_json(data: bytes | str, kind: type[T] | json.Decoder[T], *, bytes_max: 
     """Decode one JSON record. `kind` is its class, or a decoder for a union or a frequently used type."""
     text = data.encode(errors="replace") if isinstance(data, str) else data
     if not isinstance(kind, json.Decoder):
-        with _DECODER_LOCK:
-            kind = json.Decoder(kind)
+        kind = json.Decoder(kind)
     return _decode_bounded(text, kind, bytes_max)
 
 
@@ -60,7 +55,5 @@ def _decode_bounded(
         return decoder.decode(data)
     except RecursionError as failure:
         raise UnreadableError("it is nested too deeply") from failure
-    except UnicodeDecodeError as failure:
-        raise UnreadableError("it has text that is not UTF-8") from failure
     except DecodeError as failure:
         raise UnreadableError(str(failure)) from failure

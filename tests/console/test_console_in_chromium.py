@@ -331,7 +331,7 @@ def axe(tmp_path_factory: pytest.TempPathFactory) -> str:
     if npm is None:
         pytest.skip("there is no npm: apt-get install npm")
     folder = tmp_path_factory.mktemp("axe")
-    subprocess.run((npm, "pack", "--silent", "axe-core@4.11.0"), cwd=folder, check=True, timeout=60)
+    subprocess.run((npm, "pack", "--silent", "axe-core@4.14.2"), cwd=folder, check=True, timeout=60)
     shutil.unpack_archive(next(folder.glob("*.tgz")), folder)
     return (folder / "package/axe.min.js").read_text(encoding="utf-8")
 

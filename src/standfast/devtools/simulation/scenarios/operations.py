@@ -20,7 +20,8 @@ _AMID_FAULTS: dict[type[IdleOperation], int] = {
     faults.EditService: 10,
     faults.BanService: 4,
 }
-_WEIGHTS = _AMID_FAULTS | {
+_WEIGHTS: dict[type[IdleOperation], int] = {
+    **_AMID_FAULTS,
     faults.RestartDaemons: 7,
     faults.Suspend: 7,
     faults.Ask: 8,

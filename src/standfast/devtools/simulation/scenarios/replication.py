@@ -67,7 +67,12 @@ def draw_detach_scenario(seed: int) -> Scenario:
     """Generate a scenario with requires="quorum", in which other faults strike while the primary is lost or hangs."""
     rng, disks = Random(f"{seed} detach"), Random(f"{seed} hung disks")
     ids = [NodeId(n) for n in range(1, rng.choice((3, 3, 3, 3, 4, 5)) + 1)]
-    kinds = _WEIGHTS | {faults.CutLink: 3, faults.KillAllDaemons: 5, faults.EraseDisk: 3}
+    kinds: dict[type[Fault], int] = {
+        **_WEIGHTS,
+        faults.CutLink: 3,
+        faults.KillAllDaemons: 5,
+        faults.EraseDisk: 3,
+    }
     weights = [weight * rng.choice((0.1, 1, 3)) for weight in kinds.values()]
     at_ms, schedule = SETTLED_MS, []
     for kind in rng.choices(list(kinds), weights, k=DETACH_ROUNDS):
