@@ -62,7 +62,8 @@ def described(record: type[Struct]) -> set[str]:
 
 
 def _name(kind: object) -> str:
-    return kind.__name__ if isinstance(kind, type) and not get_args(kind) else str(kind)
+    name = kind.__name__ if isinstance(kind, type) and not get_args(kind) else str(kind)
+    return re.sub(r"^(typing\.Annotated\[.*\]) \| None$", r"Optional[\1]", name)  # as before Python 3.14
 
 
 @pytest.mark.parametrize("file", INTERFACES)

@@ -34,7 +34,8 @@ def _load_without_openssl() -> None:
     """
     if (find_spec("_sha2") or find_spec("_sha256")) and not is_fips_enabled():  # renamed in Python 3.12
         with suppress(ImportError):  # a distribution's hashlib may require OpenSSL
-            _import_without("hmac", absent="_hashlib")  # it imports hashlib
+            _import_without("hashlib", absent="_hashlib")
+            _import_without("hmac", absent="_hashlib")
     _import_without("asyncio", absent="ssl")
 
 
