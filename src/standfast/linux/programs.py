@@ -7,6 +7,7 @@ import pwd
 import selectors
 import signal
 import subprocess
+import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -22,6 +23,7 @@ _PIECE_BYTES = 64 * 1024
 _KILL_WAIT_S = 1.0  # a killed program that takes longer is blocked in the kernel
 
 Command = Sequence[str | os.PathLike[str]]
+ChildHook = Callable[[], None] | None  # runs in a child before its program
 
 
 class OutputLimitError(OSError):
@@ -53,7 +55,7 @@ def run_binary_program(
     """
     env, account = options.get("env"), options.get("account")
 
-    def start(command: Command) -> subprocess.Popen[bytes]:
+    def start(command: Command, prepare: ChildHook = None) -> subprocess.Popen[bytes]:
         return subprocess.Popen(
             command,
             stdin=subprocess.PIPE,
@@ -66,6 +68,7 @@ def run_binary_program(
             group=account and account.pw_gid,
             extra_groups=account and os.getgrouplist(account.pw_name, account.pw_gid),
             start_new_session=account is not None or options.get("kills_group", False),
+            preexec_fn=prepare,  # noqa: PLW1509 - None if there are other threads
         )
 
     if options.get("kills_group"):
@@ -114,32 +117,32 @@ def run_attached(words: Command, *, env: Mapping[str, str] | None = None, has_in
 
 @contextmanager
 def start_process_group(
-    words: Command, start: Callable[[Command], subprocess.Popen[bytes]]
+    words: Command, start: Callable[[Command, ChildHook], subprocess.Popen[bytes]]
 ) -> Iterator[subprocess.Popen[bytes]]:
     """Start an administrator's command, and kill its process group if the block raises or this process dies in it.
 
-    `start` must create a new session. After a normal end of the block, the command's background processes keep running.
+    `start` must create a new session, and use its second argument as `preexec_fn`.
+    After a normal end of the block, the command's background processes keep running.
     timeout(1) cannot do this job, because that of uutils, which Ubuntu ships, kills only its direct child.
     """
     with ExitStack() as stack:
         ends = os.pipe()
         for end in ends:
             stack.callback(os.close, end)
+        for end in ends:
+            stack.callback(fcntl.fcntl, end, fcntl.F_SETFL, 0)
+        # This process may die before `start` returns, so the child ties itself first. That is unsafe with other
+        # threads. Agents have none, and the daemon starts only checks, which change nothing.
+        prepare = (lambda: _tie_group(os.getpid(), ends)) if threading.active_count() == 1 else None
         try:
-            process = start(words)
+            process = start(words, prepare)
         except OSError as error:
             if error.errno != errno.ENOEXEC:
                 raise
             # Like execvp(3), leave a script without a "#!" line to the shell.
-            process = start(("/bin/sh", "-c", 'exec "$@"', "sh", *words))
+            process = start(("/bin/sh", "-c", 'exec "$@"', "sh", *words), prepare)
         try:
-            # When one end of a pipe is closed, the kernel signals the owner of the other. A dying process closes
-            # them in no promised order, so the group owns both. Source: fcntl(2), "Managing signals".
-            for end in ends:
-                fcntl.fcntl(end, fcntl.F_SETOWN, -process.pid)
-                fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
-                fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
-                stack.callback(fcntl.fcntl, end, fcntl.F_SETFL, 0)
+            _tie_group(process.pid, ends)  # with this process's right to signal, which the child may lack
             yield process
         except BaseException:
             with suppress(ProcessLookupError, PermissionError):
@@ -147,6 +150,16 @@ def start_process_group(
             with suppress(subprocess.TimeoutExpired):
                 process.wait(_KILL_WAIT_S)
             raise
+
+
+def _tie_group(group: int, ends: tuple[int, int]) -> None:
+    """Have the kernel kill a process group when either end of a pipe is closed for the last time."""
+    # The kernel signals the owner of the other end. A dying process closes them in no promised order, so the group
+    # owns both. Source: fcntl(2), "Managing signals".
+    for end in ends:
+        fcntl.fcntl(end, fcntl.F_SETOWN, -group)
+        fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
+        fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
 
 
 def build_shell_guard(limit_s: float) -> str:

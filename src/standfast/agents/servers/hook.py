@@ -17,7 +17,7 @@ from standfast.agents import contract
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.servers.server_process import require_user
 from standfast.decoding import collapse_to_line
-from standfast.linux.programs import Command, start_process_group
+from standfast.linux.programs import ChildHook, Command, start_process_group
 
 DEADLINE_S = 5
 OUTPUT_BYTES_MAX = 400  # of the end of a command's output, for the log
@@ -98,7 +98,7 @@ def _run_command(
     if not os.access(words[0], os.X_OK):
         raise OperationError(Exit.GENERIC, f"{words[0]} is missing or not executable")
 
-    def start(command: Command) -> subprocess.Popen[bytes]:
+    def start(command: Command, prepare: ChildHook) -> subprocess.Popen[bytes]:
         return subprocess.Popen(
             command,
             stdin=subprocess.DEVNULL,
@@ -110,6 +110,7 @@ def _run_command(
             group=account and account.pw_gid,
             extra_groups=account and os.getgrouplist(account.pw_name, account.pw_gid),
             start_new_session=True,
+            preexec_fn=prepare,  # noqa: PLW1509 - an agent has one thread
         )
 
     try:

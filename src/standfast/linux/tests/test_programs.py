@@ -60,9 +60,31 @@ def test_children_are_killed_at_the_timeout(fifo):
 
 def test_children_are_killed_when_the_caller_dies(fifo):
     path, reader = fifo
-    words = ("sh", "-c", f"exec >{path}; cat; sleep 60 & echo up; wait")
+    words = ("sh", "-c", f"exec >{path}; sleep 60 & echo up; wait")
     code = f"from standfast.linux.programs import *; run_program({words}, timeout_s=60, kills_group=True)"
     with subprocess.Popen((sys.executable, "-c", code)) as caller:
+        assert read_next(reader) == b"up\n"
+        caller.kill()
+    assert read_next(reader) == b""
+
+
+DIES_WHILE_STARTING = """
+import signal, subprocess, sys
+from standfast.linux.programs import start_process_group
+
+def start(command, prepare):
+    subprocess.Popen(command, start_new_session=True, preexec_fn=prepare)
+    signal.pause()
+
+with start_process_group(sys.argv[1:], start):
+    pass
+"""
+
+
+def test_children_are_killed_when_the_caller_dies_before_the_start_returns(fifo):
+    path, reader = fifo
+    words = ("sh", "-c", f"exec >{path}; sleep 60 & echo up; wait")
+    with subprocess.Popen((sys.executable, "-c", DIES_WHILE_STARTING, *words)) as caller:
         assert read_next(reader) == b"up\n"
         caller.kill()
     assert read_next(reader) == b""
