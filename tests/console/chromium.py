@@ -243,7 +243,7 @@ def running_chromium(folder: Path, within: Sequence[str] = ()) -> Iterator[Chrom
             (os.POSIX_SPAWN_DUP2, browser_out, 4),
             (os.POSIX_SPAWN_OPEN, 2, "/dev/null", os.O_WRONLY, 0),
         ],
-        setpgroup=0,  # conda's Python lacks the option setsid
+        setpgroup=0,  # some builds of Python lack the option setsid
     )
     os.close(browser_in)
     os.close(browser_out)

@@ -132,7 +132,7 @@ def start_process_group(
         for end in ends:
             stack.callback(fcntl.fcntl, end, fcntl.F_SETFL, 0)
         # This process may die before `start` returns, so the child ties itself first. That is unsafe with other
-        # threads. Agents have none, and the daemon starts only checks, which change nothing.
+        # threads. The pointer and hook agents have none, and the daemon starts only checks.
         prepare = (lambda: _tie_group(os.getpid(), ends)) if threading.active_count() == 1 else None
         try:
             process = start(words, prepare)
