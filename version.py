@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 
-RELEASE = "0.3.0"
-RELEASED = datetime(2027, 1, 4, 11, 37, 32, tzinfo=UTC)  # the time of its commit
+RELEASE = "0.4.0"
+RELEASED = datetime(2027, 1, 8, 13, 53, 52, tzinfo=UTC)  # the time of its commit
 ARCHIVED = "$Format:%ct$"  # seconds since 1970
 ROOT = Path(__file__).parent
 PACKAGED = ("src", "systemd", "pyproject.toml", "version.py")

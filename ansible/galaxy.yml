@@ -1,6 +1,6 @@
 namespace: standfast
 name: ha
-version: 0.3.0
+version: 0.4.0
 description: Set up and manage Standfast high-availability clusters
 readme: README.md
 authors: [The Standfast maintainers]

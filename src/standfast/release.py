@@ -1,4 +1,4 @@
-"""The installed release of Standfast, such as 0.3.0."""
+"""The installed release of Standfast, such as 0.4.0."""
 
 import sys
 from os import scandir
