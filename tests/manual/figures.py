@@ -19,16 +19,6 @@ _TABLES = {
     "postgresql-figures": _POSTGRESQL,
     "lock-figures": _LOCKS,
 }
-# For each source table: the peer's version, and the builds of Standfast that were measured, with their dates.
-# A date is that of the commit that recorded the figures. Update an entry when its table is measured again.
-_VERSIONS = {
-    _FAILOVER: ("Pacemaker 2.1.5", "2027-01-04, shortly before 0.3.0 (the stalls: 2026-12-30)"),
-    _OPERATIONS: ("Pacemaker 2.1.5", "2027-01-04, with the code of 0.3.0"),
-    _POSTGRESQL: ("Patroni 4.1.5", "2027-01-03, a day before 0.3.0"),
-    _ADDRESS: ("keepalived 2.2.7", "2027-01-04, shortly before 0.3.0 (the stalls: 2026-12-31)"),
-    _NO_DEVICE: ("keepalived 2.2.7", "2027-01-04, shortly before 0.3.0"),
-    _LOCKS: ("etcd 3.4.23", "2027-01-04, shortly before 0.3.0"),
-}
 # For each row of the README: the heading of its source table, the start of its row there, and its own label.
 _HEADLINES = (
     (_FAILOVER, "two nodes:", "A web server after a power loss, with a fence device"),
@@ -71,9 +61,10 @@ def _read_section(heading: str) -> str:
 
 
 def _read_versions(heading: str) -> tuple[str, str]:
-    """Return the peer and the build of a table. A benchmark that writes its own table states them below it."""
+    """Return the peer and the build of Standfast that a table has measured, from the sentence below it."""
     stated = re.search(r"(?m)^Measured with (.+), and with Standfast as of (.+)\.$", _read_section(heading))
-    return (stated[1], stated[2]) if stated else _VERSIONS[heading]
+    assert stated, f'benchmarks.md names no versions under "{heading}"'
+    return stated[1], stated[2]
 
 
 def _read_table(heading: str) -> str:
