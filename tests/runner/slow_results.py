@@ -182,9 +182,9 @@ def _get_file(nodeid: str) -> str:
 
 
 def main() -> None:
-    """Exit with the files that must run before the next release, if there are any."""
+    """Exit with the files that have not passed since a release, if there are any."""
     parser = argparse.ArgumentParser("python -m tests.runner.slow_results", description=main.__doc__)
-    parser.add_argument("release", help="the commit of a release; every file must have passed since then")
+    parser.add_argument("release", help="the commit of the last release")
     root, release = Path.cwd(), parser.parse_args().release
     if not list_commits(root, release):
         parser.error(f"unknown commit {release}")
