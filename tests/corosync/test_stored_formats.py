@@ -118,12 +118,25 @@ def services(status: dict[str, Any]) -> dict[str, tuple[str, str | None, bool]]:
     return {one["name"]: (one["state"], one["owner"], one["frozen"]) for one in status["services"]}
 
 
+def is_last_request_shared(mixed: MixedRig) -> bool:
+    """Whether all nodes describe the last request alike.
+
+    Only the node that received it records the previous value, and it sends that to the others up to 0.5 s later.
+    """
+    texts = []
+    for name in mixed.rig.names:
+        lines = json.loads(mixed.typed(name, "standfast history --json"))["lines"]
+        texts.append([line["text"] for line in lines if line["event"] == "operator.asked"][-1:])
+    return all(text == texts[0] for text in texts)
+
+
 def live(mixed: MixedRig) -> None:
     """Three versions of cluster.conf, a fencing, and one of each decision of an operator."""
     mixed.typed("vapp1", UPDATE.format(1, 2) + UPDATE.format(2, 3) + "fence_node vapp3")
     mixed.comes_back("vapp3")
     mixed.typed("vapp2", "clusvcadm -e enabled; clusvcadm -d disabled; standfast drain vapp3")
     mixed.typed("vapp2", "clusvcadm -Z frozen; clusvcadm -l")
+    eventually(lambda: is_last_request_shared(mixed), what="the sharing of the last request")
 
 
 @pytest.fixture(name="takeover", scope="module", params=mark_long_after(1, reversed(COMMITS)))
