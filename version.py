@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 RELEASE = "0.4.0"
-RELEASED = datetime(2027, 1, 8, 20, 41, 17, tzinfo=UTC)  # the time of its commit
+RELEASED = datetime(2027, 1, 8, 20, 42, 49, tzinfo=UTC)  # the time of its commit
 ARCHIVED = "$Format:%ct$"  # seconds since 1970
 ROOT = Path(__file__).parent
 PACKAGED = ("src", "systemd", "pyproject.toml", "version.py")
