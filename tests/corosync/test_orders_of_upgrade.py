@@ -98,6 +98,7 @@ def test_upgrade_and_downgrade_touch_no_service(mixed: MixedRig, old: int, first
     mark_long_after(
         1,
         [
+            ((7, CURRENT, 7), "vapp1"),
             ((6, CURRENT, 6), "vapp1"),
             ((5, CURRENT, 5), "vapp1"),
             ((4, CURRENT, 4), "vapp1"),

@@ -8,7 +8,15 @@ from pathlib import Path
 from standfast.cluster.state import PROTOCOL_VERSION
 
 ROOT = Path(__file__).parents[2]
-COMMITS = {1: "24afcb7", 2: "2de0d760", 3: "580965e1", 4: "82c592e2", 5: "6f614d24", 6: "77500635"}
+COMMITS = {
+    1: "24afcb7",
+    2: "2de0d760",
+    3: "580965e1",
+    4: "82c592e2",
+    5: "6f614d24",
+    6: "77500635",
+    7: "c8a6a001",
+}
 """The commit of each release, by the protocol version that it speaks. Tests identify a release by that version."""
 
 CURRENT = PROTOCOL_VERSION

@@ -36,7 +36,7 @@ from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 from standfast.wire.resource_state import ResourceState
 from standfast.wire.storage import StorageItem
 
-PROTOCOL_VERSION = 7  # the highest version of the log's records that this program speaks
+PROTOCOL_VERSION = 8  # the highest version of the log's records that this program speaks
 PROTOCOL_VERSION_MIN = 1
 GRACE_MS = 10_000  # how long a reachable node may be without its daemon before it becomes a victim
 OUTCOMES_MAX = 128  # answered requests that are remembered

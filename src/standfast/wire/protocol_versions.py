@@ -110,6 +110,7 @@ NO_METHOD_EVENT_SINCE = 7  # a victim without a fence method has one event inste
 RISE_FALL_SINCE = 7  # a health check can need several results in a row
 LINK_FAILOVER_SINCE = 7  # even a first report of links repeats a failed failover or floating start
 BOOT_WARNING_SINCE = 7  # a disabled unit is a warning; an earlier release would raise an alert for it
+SAFE_DEFAULTS_SINCE = 8  # blocked stops are fenced, hangs are recovered, and second instances are stopped
 
 # What commands and consoles may ask of a node.
 PERMANENT_SINCE = 3  # decisions can be permanent

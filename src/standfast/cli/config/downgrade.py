@@ -36,6 +36,7 @@ LAST_VERSIONS = {  # by protocol
     4: (0, 1, 20261231, 51437),
     5: (0, 2, 0),
     6: (0, 3, 0),
+    7: (0, 4, 0),
 }
 REFUSED = 3  # exit status; 1 could also mean that the program failed to start
 ANSWER_S_MAX = 10.0

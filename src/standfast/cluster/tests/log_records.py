@@ -20,6 +20,7 @@ RELEASED = {
     4: Path(__file__).with_name("released_records_4.json"),
     5: Path(__file__).with_name("released_records_5.json"),
     6: Path(__file__).with_name("released_records_6.json"),
+    7: Path(__file__).with_name("released_records_7.json"),
 }
 
 
