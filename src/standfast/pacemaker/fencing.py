@@ -153,7 +153,9 @@ def report_missing_fencing(draft: Draft, unfenced: list[str], *, is_required: bo
             if unfenced and is_required
             else 'the devices will be used, so test them with "standfast fence check"'
         )
-        draft.log.add_difference(source, f"fencing is off, but Standfast always fences: {result}")
+        draft.log.add_difference(
+            source, f"fencing is off, but a service needs it unless it has requires=quorum: {result}"
+        )
     elif unfenced:
         draft.log.add_difference(source, f"not every node has a fence device: {waits}")
 

@@ -141,6 +141,7 @@ def test_fencing_that_is_off_is_a_difference_with_advice(spelling):
     translation = import_cib(fencing="", properties=f"{spelling}=false")
     assert_findings(translation, f"different option-{spelling}: fencing is off")
     assert "fence_watchdog" in render_report(translation)
+    assert "unless it has requires=quorum" in " ".join(render_report(translation).split())
 
 
 @pytest.mark.parametrize(
