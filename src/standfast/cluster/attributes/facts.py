@@ -14,12 +14,11 @@ from standfast.cluster.attributes.values import build_stored_record, list_attrib
 from standfast.cluster.state import ClusterState, Member
 from standfast.cluster.store.durable_store import ATTRIBUTE, get_record
 from standfast.cluster.store.store_replication import write_record
+from standfast.conf.syntax.attribute_syntax import NODE_BYTES_MAX, measure_attribute
 from standfast.ids import NodeId
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 from standfast.wire.protocol_versions import CLONES_SINCE, PURGE_SINCE
 
-NODE_BYTES_MAX = 128 * 1024  # for all attributes of one node
-ATTRIBUTE_OVERHEAD_BYTES = 100
 DURABLE_NAMES_MAX = 16384  # in the cluster, including the deleted ones that the store remembers
 LEGACY_DURABLE_NAMES_MAX = 8192  # before PURGE_SINCE
 
@@ -91,8 +90,7 @@ def describe_exceeded_limit(state: ClusterState, new: NodeAttribute) -> str:
     others = (
         a for a in list_attributes(state) if a.node == new.node and (a.name, a.kind) != (new.name, new.kind)
     )
-    size = sum(ATTRIBUTE_OVERHEAD_BYTES + len(f"{a.name}{a.value}".encode()) for a in (*others, new))
-    if size > NODE_BYTES_MAX:
+    if sum(measure_attribute(a.name, a.value) for a in (*others, new)) > NODE_BYTES_MAX:
         return f"the attributes of {new.node or 'the cluster'} would exceed {NODE_BYTES_MAX // 1024} KiB; delete some"
     return ""
 

@@ -21,7 +21,12 @@ from standfast.conf.policy_build import (
 from standfast.conf.policy_model import Clone, OrderMode, ReplicationPolicy, Role
 from standfast.conf.service_attributes import parse_dependency
 from standfast.conf.spelling import did_you_mean
-from standfast.conf.syntax.attribute_syntax import describe_invalid_attribute, parse_number
+from standfast.conf.syntax.attribute_syntax import (
+    NODE_BYTES_MAX,
+    describe_invalid_attribute,
+    measure_attribute,
+    parse_number,
+)
 from standfast.conf.syntax.document import BLANKS, Element
 from standfast.conf.syntax.element_names import describe_element
 from standfast.conf.syntax.grammar import CHECK_TIMES, SHAPES, AttributeType
@@ -142,6 +147,12 @@ def _check_node(node: Element) -> Iterator[Finding]:
     for attribute in attributes:
         yield from _check_element(attribute, node.name, "name", "value")
         yield from _check_attribute_name(attribute, "name", attribute.get("value"))
+    if (
+        sum(measure_attribute(each.get("name") or "", each.get("value")) for each in attributes)
+        > NODE_BYTES_MAX
+    ):
+        text = f"the attributes of {node.get('name')} exceed {NODE_BYTES_MAX // 1024} KiB; delete some"
+        yield error(node.spot, "I401", text)
     yield from _check_amounts(node.elements("capacity"))
 
 

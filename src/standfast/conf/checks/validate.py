@@ -1,6 +1,7 @@
 """Runs all cluster.conf checks, and returns the findings in file order and the cluster if it is valid."""
 
 from collections.abc import Iterable, Iterator
+from itertools import islice
 
 from msgspec import Struct
 
@@ -8,7 +9,7 @@ from standfast.conf.build import build_cluster, build_services
 from standfast.conf.checks import semantic_checks
 from standfast.conf.checks.clone_agent_checks import check_clone_agents
 from standfast.conf.checks.clone_resources import check_clone_resources
-from standfast.conf.checks.findings import Finding, fatal, has_errors
+from standfast.conf.checks.findings import NOWHERE, Finding, fatal, has_errors
 from standfast.conf.checks.grammar_checks import check_grammar
 from standfast.conf.checks.machine import NO_MACHINE_FACTS, MachineFacts
 from standfast.conf.checks.nfs_servers import check_nfs_servers
@@ -43,6 +44,10 @@ from standfast.conf.syntax.source_positions import index_lines
 from standfast.conf.syntax.typographic_characters import check_invisible_characters
 
 ROOT_NAME = "cluster"
+FINDINGS_MAX = (
+    20_000  # a file with more is refused; the largest cluster may have two warnings for each service
+)
+FINDINGS_SHOWN = 100  # of such a file
 REPORTED_ONCE = frozenset({"I70", "I80", "I91", "I105"})  # identical messages are reported only once
 
 
@@ -63,10 +68,11 @@ def validate(
             None, (fatal(root.spot, "I04", f"root element is <{root.name}>, expected <{ROOT_NAME}>"),)
         )
     root, twice = merge_duplicate_sections(root)
-    findings = redact_findings(
-        _sort_and_deduplicate((*twice, *_run_checks(root, document.text, agents, machine))),
-        document,
-    )
+    found = [*twice, *islice(_run_checks(root, document.text, agents, machine), FINDINGS_MAX + 1)]
+    if len(found) > FINDINGS_MAX:
+        text = f"file has more than {FINDINGS_MAX} errors and warnings, of which the first are shown"
+        found = [fatal(NOWHERE, "I83", text), *found[:FINDINGS_SHOWN]]
+    findings = redact_findings(_sort_and_deduplicate(found), document)
     if has_errors(findings):
         return ValidationResult(None, findings)
     cluster = build_cluster(root)

@@ -4,6 +4,8 @@ import re
 
 NAME_CHARS_MAX = 255
 VALUE_BYTES_MAX = 4096
+NODE_BYTES_MAX = 128 * 1024  # for all attributes of one node
+_OVERHEAD_BYTES = 100
 
 
 def describe_invalid_attribute(name: str, value: str | None = None) -> str:
@@ -23,3 +25,8 @@ def describe_invalid_attribute(name: str, value: str | None = None) -> str:
 def parse_number(text: str) -> float | None:
     """Parse a decimal number, INFINITY or -INFINITY. Return None for any other text."""
     return float(text) if re.fullmatch(r"(?ai)\s*[+-]?(?:\d+(?:\.\d+)?|infinity)\s*", text) else None
+
+
+def measure_attribute(name: str, value: str | None) -> int:
+    """Return the bytes with which an attribute counts towards `NODE_BYTES_MAX`."""
+    return _OVERHEAD_BYTES + len(f"{name}{value}".encode())

@@ -19,6 +19,7 @@ from standfast.conf.syntax.typographic_characters import find_typographic_charac
 from standfast.errors import ConfError
 
 BYTES_MAX = 16 * 1024 * 1024  # a longer file is refused
+TAGS_MAX = 600_000  # each takes about 1 kB of memory; 10,000 services have about 100,000
 ATTRIBUTES_MAX = 1000  # of one element
 DEPTH_MAX = 64  # an element nested deeper is refused
 
@@ -51,6 +52,8 @@ def parse_or_report(data: bytes) -> Document | Finding:
     """Return the document, or the one fatal finding that says why there is none."""
     if len(data) > BYTES_MAX:
         return fatal(NOWHERE, "I83", f"file is longer than {BYTES_MAX} bytes")
+    if data.count(b"<") > TAGS_MAX:
+        return fatal(NOWHERE, "I83", f"file has more than {TAGS_MAX} tags")
     if data.startswith(_UTF_16):
         return fatal(SourcePosition(1, 1), "I84", "the file is UTF-16; save it as UTF-8")
     try:
