@@ -17,6 +17,10 @@ if head -n 1 "$conf" 2>/dev/null | grep -q '^# Written by Standfast '; then
     rm "$conf"
   fi
 fi
+for guard in /etc/systemd/system/*.d/standfast-guard.conf; do # systemd may start the cluster's units again
+  rm -f "$guard"
+  rmdir "${guard%/*}" 2>/dev/null || true
+done
 systemctl --quiet --no-reload disable standfastd.service @UNITS@ @TEMPLATES@ || true
 @UNCOMPILE@
 @UNLINK@

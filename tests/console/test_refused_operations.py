@@ -13,7 +13,7 @@ from tests.processes.daemon.test_service_commands import run
 from tests.processes.ricci.test_ricci_agent import agent, new_code
 from tests.support.waiting import eventually
 
-from standfast.command_line.switchover_risks import index_checked_secondaries
+from standfast.command_line.predicted_losses import index_checked_secondaries
 
 STATEFUL = Path("/usr/lib/ocf/resource.d/heartbeat/Stateful")
 CLONE = """<clone copies="all" primaries="1"><service name="db"><ocf.heartbeat.Stateful name="db"/>

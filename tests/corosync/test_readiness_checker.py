@@ -18,7 +18,6 @@ from tests.support.waiting import eventually
 
 from standfast.cluster.tests.constrained_cluster import EMPTY_NODES, load_config
 from standfast.node.agents.installed_agents import add_ocf_agents, find_agents
-from standfast.node.control.readiness_handler import list_unmanaged_starts
 from standfast.node.services.readiness_inputs import collect_service_needs
 from standfast.resources.tree import build_trees
 from standfast.wire.guest_disks import DiskImage, GuestDisks
@@ -400,25 +399,6 @@ def test_unit_or_guest_is_a_duplicate_only_while_another_node_runs_its_service(n
         ["duplicate"],
         ["duplicate"],
         [],
-    ]
-
-
-def test_plan_asks_to_disable_a_unit_everywhere_and_to_stop_it_where_its_service_does_not_start(node):
-    node.write(
-        "/etc/systemd/system/eager.service",
-        "[Service]\nExecStart=/bin/sleep 1d\n[Install]\nWantedBy=multi-user.target\n",
-    )
-    node.must("systemctl", "enable", "--now", "eager")
-    service = build_service("systemd unit=eager")
-    assert summarize(run_checker(build_request(service), node.within)["web"]) == "ready"
-    result = run_checker(replace(build_request(service), is_for_plan=True), node.within)["web"]
-    assert result.obstacle is None
-    assert list_unmanaged_starts({("web", "a"): result, ("web", "b"): result}, {("web", "a")}) == [
-        (
-            "on a, b, eager.service is enabled, so it would start outside the cluster at boot; "
-            "run: systemctl disable eager.service"
-        ),
-        "on b, eager.service was started outside the cluster; run: systemctl stop eager.service",
     ]
 
 

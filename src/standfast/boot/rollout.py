@@ -47,14 +47,20 @@ def find_running_image(paths: BootPaths, node: BootNode) -> int:
 
 
 def roll_out(
-    paths: BootPaths, site: Site, named: Sequence[BootNode], report: Callable[[str], None], limit_s: float
+    paths: BootPaths,
+    site: Site,
+    named: Sequence[BootNode],
+    report: Callable[[str], None],
+    limit_s: float,
+    *,
+    force: bool = False,
 ) -> list[str]:
     """Reboot the outdated nodes among `named`, or among all if that is empty, and return their names.
 
     Raises StandfastError at the first node that does not return healthy, or OSError.
     """
     images = {node: find_running_image(paths, node) for node in named or site.nodes}
-    reboots = {node: _NodeReboot(paths, site, node, report, limit_s) for node in site.nodes}
+    reboots = {node: _NodeReboot(paths, site, node, report, limit_s, force) for node in site.nodes}
     outdated = [node for node, image in images.items() if image not in {0, site.get_next_boot_image(node)}]
     if not named:  # nodes with a broken image must be repaired before they receive the others' services
         outdated.sort(key=lambda node: -images[node])
@@ -104,6 +110,7 @@ class _NodeReboot(Struct, eq=False):
     _node: BootNode
     _report: Callable[[str], None]
     _limit_s: float
+    _force: bool = False
     has_started: bool = False  # the image may be the cause of a failure
     has_gone_down: bool = False
     is_done: bool = False
@@ -207,6 +214,7 @@ class _NodeReboot(Struct, eq=False):
             )
         self._record_reboot()
         command = rolling_reboot.build_start_command(status, (name,), (plan,), self._phase_limit_s)
+        command += ("--force",) if self._force and rolling_reboot.parse_drain_plan(plan).losses else ()
         if (result := self._run_on_peer(command)).exit_code:
             raise _make_error(f"cannot reboot {name}: {result.error or result.output}")
         self._report(f"{name}: moving its services off, then booting image {self._image}")

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from standfast.alerting.problem_builder import format_names
 from standfast.command_line.declaration import Invocation
 from standfast.command_line.operation_plan import describe_effects, render_moves
-from standfast.command_line.switchover_risks import check_own_departure
+from standfast.command_line.predicted_losses import check_own_departure
 from standfast.errors import UnreachableError
 from standfast.linux.control_client import send_daemon_request
 from standfast.text import replace_unprintable
@@ -24,9 +24,13 @@ def list_local_services(status: Status) -> list[ServiceStatus]:
 
 
 def check_local_departure(args: Invocation) -> None:
-    """Raise StandfastError if the departure of this node would promote a stale copy."""
+    """Raise StandfastError if the departure of this node would lose data, unless --force is given."""
     path = paths_under(args.environ.get(PREFIX_VARIABLE, "")).control_socket
-    check_own_departure(partial(send_daemon_request, socket_path=path))
+    check_own_departure(
+        partial(send_daemon_request, socket_path=path),
+        force=args.force,
+        warn=lambda text: args.print_error(f"warning: {text}"),
+    )
 
 
 def describe_departure(args: Invocation, status: Status) -> str:

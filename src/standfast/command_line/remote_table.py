@@ -28,7 +28,7 @@ _ANY_REPORT = "--since --until --u --service --node --user --incident --summary 
 _ANY_FENCE = "--json --last --yes"
 _SERVICE_OPERATION = RemoteForm(_SERVICE, f"<service> {_CHANGE}", dry_run="-n")
 _INTERRUPTION = RemoteForm(_SERVICE, f"<service> --force {_CHANGE}", dry_run="-n")
-_DRAIN = RemoteForm(_NODE, f"<node> {_CHANGE}", dry_run="-n")
+_DRAIN = RemoteForm(_NODE, f"<node> --force {_CHANGE}", dry_run="-n")
 _NODE_MAINTENANCE = RemoteForm(_NODE, "<node> --yes --json", dry_run="-n")
 
 
@@ -91,18 +91,18 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast service freeze", _SERVICE_OPERATION),
     ("standfast service unfreeze", _SERVICE_OPERATION),
     ("standfast service ban", RemoteForm(_SERVICE, f"<service> <node> --for --force {_CHANGE}", dry_run="-n")),
-    ("standfast service clear", RemoteForm(_SERVICE, f"<service> <node> {_CHANGE}", dry_run="-n")),
+    ("standfast service clear", RemoteForm(_SERVICE, f"<service> <node> --force {_CHANGE}", dry_run="-n")),
 
     ("fence_node", RemoteForm(_NODE, "<node> -U -v -O --json")),
     ("fence_ack_manual", RemoteForm(_NODE, "<node> -n -O -e --json")),
     ("standfast up", RemoteForm(_NODE, "--name --engine --wait-quorum --maintenance --no-wait --membership-only --json")),
     ("standfast down", RemoteForm(_NODE, "--remove --force --services-only --keep-services --if-leaving --yes --json")),
-    ("standfast leave", RemoteForm(_NODE, "--yes --json")),
-    ("standfast reboot", RemoteForm(_NODE)),
-    ("standfast drain", RemoteForm(_NODE, f"<node> --force {_CHANGE}", dry_run="-n")),
+    ("standfast leave", RemoteForm(_NODE, "--force --yes --json")),
+    ("standfast reboot", RemoteForm(_NODE, "--force")),
+    ("standfast drain", _DRAIN),
     ("standfast undrain", _DRAIN),
     ("standfast node standby", RemoteForm(_NODE, f"<node> --reason --force {_CHANGE}", dry_run="-n")),
-    ("standfast node unstandby", RemoteForm(_NODE, f"<node> --all {_CHANGE}", dry_run="-n")),
+    ("standfast node unstandby", RemoteForm(_NODE, f"<node> --all --force {_CHANGE}", dry_run="-n")),
     ("standfast node maintenance on", _NODE_MAINTENANCE),
     ("standfast node maintenance off", _NODE_MAINTENANCE),
     ("standfast problem acknowledge", RemoteForm(_NODE, "<problem> --for --reason --json", dry_run="-n")),
@@ -112,9 +112,9 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast quorum expect", RemoteForm(_NODE, "<votes> --yes --json", dry_run="-n")),
     ("standfast maintenance on", RemoteForm(_NODE, "--yes --json", dry_run="-n")),
     ("standfast maintenance off", RemoteForm(_NODE, f"--force {_CHANGE}", dry_run="-n")),
-    ("standfast cluster test", RemoteForm(_NODE, "--without --result --timeout --yes --json", dry_run="-n")),
+    ("standfast cluster test", RemoteForm(_NODE, "--without --result --timeout --force --yes --json", dry_run="-n")),
     ("standfast rollout", RemoteForm(_NODE, requires="--json --redact")),
-    ("standfast rollout", RemoteForm(_NODE, "--without --may-stop --limit", requires="--reboot --no-wait", dry_run="-n")),
+    ("standfast rollout", RemoteForm(_NODE, "--without --may-stop --limit --force", requires="--reboot --no-wait", dry_run="-n")),
     ("standfast fence check", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
     ("standfast fence drill", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
     ("standfast fence node", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
@@ -126,12 +126,12 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast support", RemoteForm(_CONFIG, "--since", requires="--json")),
     # A plan tells whether the file has the stored passwords, so it would confirm a guess.
     ("standfast plan", RemoteForm(_CONFIG, "<file> --json")),
-    ("standfast apply", RemoteForm(_CONFIG, f"<file> --plan --auto-version --rollback-on-failure {_CHANGE}", dry_run="-n")),
+    ("standfast apply", RemoteForm(_CONFIG, f"<file> --plan --auto-version --force --rollback-on-failure {_CHANGE}", dry_run="-n")),
     ("standfast reconfigure", RemoteForm(_CONFIG, "<file> --yes")),
     ("standfast config get", RemoteForm(_CONFIG, f"<key> --effective {_ANY_CONFIG}")),
     ("standfast config set", _edit("<setting>")),
     ("standfast config declare", _edit("<definition>")),
-    ("standfast config rollback", RemoteForm(_CONFIG, f"<version> {_CHANGE}", dry_run="-n")),
+    ("standfast config rollback", RemoteForm(_CONFIG, f"<version> --force {_CHANGE}", dry_run="-n")),
     # It runs the agents and password scripts that the file names.
     ("standfast fence test", RemoteForm(_CONFIG, f"<file> --node --device --may-be-off {_ANY_FENCE}")),
     ("standfast service create", _edit("<service> <setting> --resource")),
@@ -172,8 +172,8 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast node healthcheck remove", _edit("<attribute>")),
     ("standfast service clone", _edit("<service> <setting>")),
     ("standfast service unclone", _edit("<service>")),
-    ("standfast attribute set", RemoteForm(_CONFIG, "<name> <value> --node --cluster --transient", dry_run="-n")),
-    ("standfast attribute delete", RemoteForm(_CONFIG, "<name> --node --cluster --transient", dry_run="-n")),
+    ("standfast attribute set", RemoteForm(_CONFIG, "<name> <value> --node --cluster --transient --force", dry_run="-n")),
+    ("standfast attribute delete", RemoteForm(_CONFIG, "<name> --node --cluster --transient --force", dry_run="-n")),
     ("standfast replica adopt", RemoteForm(
         _CONFIG,
         "<server> --replicas --address --read-address --replication --requires --health-port --name --data --yes --json",

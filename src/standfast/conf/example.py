@@ -38,7 +38,7 @@ EXAMPLE = """\
         <failoverdomainnode name="vapp2" priority="2"/>
       </failoverdomain>
     </failoverdomains>
-    <!-- A virtual IP and a systemd unit. The cluster starts the unit, so run: systemctl disable nginx -->
+    <!-- A virtual IP and a systemd unit. -->
     <service name="web" domain="first-vapp1" recovery="relocate">
       <ip address="10.1.4.150/24"/>
       <systemd name="web-server" unit="nginx.service"/>

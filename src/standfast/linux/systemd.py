@@ -2,6 +2,7 @@
 
 import shutil
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 
 from standfast.errors import EngineError
@@ -42,6 +43,17 @@ class Systemd:
     def read_property(self, unit: str, name: str) -> str:
         """Return a property of a unit, such as MainPID."""
         return self._run("show", "--value", f"--property={name}", unit).stdout.strip()
+
+    def read_list_properties(self, units: Sequence[str], names: Sequence[str]) -> list[dict[str, list[str]]]:
+        """Return the words of these properties for each unit, in order. Raises EngineError."""
+        if not units:
+            return []
+        text = self._run("show", f"--property=Id,{','.join(names)}", "--", *units).stdout
+        blocks = text.strip().split("\n\n") if text else []
+        if len(blocks) != len(units):
+            raise EngineError("systemctl show failed; see: journalctl -n 20", code="unit-failed")
+        lines = ((line.partition("=") for line in block.splitlines()) for block in blocks)
+        return [{name: split_property(value) for name, _, value in block} for block in lines]
 
     def list_loaded_units(self, *patterns: str) -> list[str]:
         """Return the matching units that are active, enabled, or referenced by another unit."""
@@ -116,6 +128,11 @@ class Systemd:
                 f"systemctl {' '.join(arguments)} timed out after {START_S_MAX:.0f} s; see: systemctl list-jobs",
                 code="unit-failed",
             ) from failure
+
+
+def split_property(value: str) -> list[str]:
+    """Return the words of a property. systemctl quotes a word that contains an escape sequence."""
+    return [word[1:-1].replace("\\\\", "\\") if word.startswith('"') else word for word in value.split()]
 
 
 def query_systemd(*arguments: str, timeout_s: float = QUERY_S_MAX) -> str | None:

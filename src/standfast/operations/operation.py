@@ -4,7 +4,7 @@ The command line parses its arguments into an operation and renders the plan and
 Ansible run those commands on a node. Nothing in this package prints or knows a command's options.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Protocol, TypeVar
 
 from msgspec import Struct
@@ -43,3 +43,8 @@ class Operation(Protocol[Plan, Result_co]):
 
     def execute(self, context: Context, plan: Plan) -> Result_co:
         """Carry out a plan of this request that the administrator has accepted. Raises StandfastError."""
+
+
+def make_loss_warner(context: Context) -> Callable[[str], None]:
+    """Return the `warn` of `require_force` for a service command, whose reporter adds no label."""
+    return lambda text: context.reporter.warn(f"warning: {text}")

@@ -15,6 +15,7 @@ from standfast.errors import RefusedError
 from standfast.linux.file_replacement import remove_file, replace_file_durably, sync_directory
 from standfast.linux.files import read_file
 from standfast.linux.systemd import DAEMON_UNIT, Systemd, find_systemd
+from standfast.linux.unit_guard import remove_guards
 from standfast.node.corosync.corosync_process import KEY_BYTES_MOST
 from standfast.node.files.cluster_conf import write_config
 from standfast.node.files.lock import LINE_BYTES, take_lock
@@ -159,6 +160,8 @@ def remove_files(paths: NodePaths) -> bool:
         return False
     with _exclude_daemon(paths):
         _set_start_at_boot(paths, enabled=False)
+        if (manager := find_unit_manager(paths)) is not None:
+            remove_guards(manager)
         _archive_state(paths)
         _archive_cluster_only_files(paths)
         if paths.departure_id.parent.is_dir():  # otherwise no console was ever paired

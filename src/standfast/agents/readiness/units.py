@@ -28,7 +28,6 @@ _PROPERTIES = (
         "Id",
         "LoadState",
         "ActiveState",
-        "UnitFileState",
         "RefuseManualStart",
         "FragmentPath",
         "DropInPaths",
@@ -73,16 +72,7 @@ def check_unit(check: Inspection) -> None:
     if not unit:
         check.report_unknown(f"systemd does not answer for {name}")
         return
-    # Nodes below a prefix share the machine's units.
-    autostarts = (
-        check.batch.request.is_for_plan
-        and not check.batch.request.prefix
-        and unit.get("UnitFileState") == "enabled"
-    )
-    if autostarts:
-        check.report_autostart(name, f"systemctl disable {shlex.quote(name)}")
-    is_unmanaged = check.is_running_elsewhere or (autostarts and not check.service.is_active_here)
-    if is_unmanaged and unit.get("ActiveState") in UNIT_UP:
+    if check.is_running_elsewhere and unit.get("ActiveState") in UNIT_UP:
         check.report_duplicate(name, f"systemctl stop {shlex.quote(name)}")
     if unit.get("RefuseManualStart") == "yes":
         check.report_fault(f"{name} has RefuseManualStart=yes", "remove that setting")

@@ -38,6 +38,7 @@ from standfast.agents.servers.control_group import join_group, list_group_pids, 
 from standfast.agents.servers.data_users import has_unmanaged_data_users, record_data_files, stop_data_users
 from standfast.agents.servers.resource_processes import list_resource_pids, select_top_level_pids
 from standfast.agents.servers.unfinished_start import has_unfinished_start, track_started_processes
+from standfast.agents.servers.unit_permits import permit_unit, revoke_permit
 from standfast.agents.systemd_ordering import (
     add_shutdown_ordering,
     find_init_script_unit,
@@ -46,6 +47,7 @@ from standfast.agents.systemd_ordering import (
 from standfast.linux.process_table import ProcessToStop, describe_processes, read_process_name
 from standfast.linux.waiting import pause
 from standfast.resources.initscript_status import DOES_NOT_RUN, has_status_action
+from standfast.resources.managed_units import find_own_unit
 from standfast.wire.boot_receipt import RECEIPT_PATH
 from standfast.wire.paths import PREFIX_VARIABLE, quote_file_name
 
@@ -195,6 +197,7 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
     script_processes.become_subreaper()
     require_executable_file(env)
     script_copy.save_script_copy(env)
+    permit_unit(env, find_own_unit("script", {"file": parameter(env, "file")}))
     with track_started_processes(env):
         _run_action(env, out, "start")
         unit = find_init_script_unit(Path(parameter(env, "file")))
@@ -238,6 +241,7 @@ def _await_status(env: Mapping[str, str], out: TextIO) -> None:
 
 
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
+    revoke_permit(env, find_own_unit("script", {"file": parameter(env, "file")}))
     if unit := find_init_script_unit(Path(parameter(env, "file"))):
         remove_shutdown_ordering(unit)
     is_failed = script_processes.have_all_processes_exited(env)

@@ -42,6 +42,7 @@ from standfast.agents.servers.unit_reload_forwarding import (
     disable_reload_forwarding,
     enable_reload_forwarding,
     start_forwarder_if_stopped,
+    stop_replaced_units,
 )
 from standfast.linux.distribution import suggest_install
 from standfast.linux.waiting import poll, wait_until
@@ -111,6 +112,7 @@ def build_server_agent(application: ServerDefinition) -> Main:
         return bool(try_briefly(lambda: not lock(env).exists(), PROBE_S_MIN))
 
     def start(env: Mapping[str, str], out: TextIO) -> None:
+        stop_replaced_units(env, application.type)
         command = application.command(env, out)
         within_s = math.inf
         if not application.recovers:
@@ -153,6 +155,7 @@ def build_server_agent(application: ServerDefinition) -> Main:
             orphans_s=application.orphans_s,
         )
         disable_reload_forwarding(env)
+        stop_replaced_units(env, application.type)
 
     def status(env: Mapping[str, str], _out: TextIO) -> None:
         server_process.check_main_process_running(env, application.type)

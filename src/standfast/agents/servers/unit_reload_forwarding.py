@@ -1,8 +1,8 @@
-"""Forwards `systemctl reload` of the distribution's unit to the server that the cluster runs.
+"""Keeps the distribution's unit of a server out of the way, and makes it forward reloads to the cluster's server.
 
 Administrators and logrotate reload the unit, which would be inactive. While the server runs on this node, a drop-in
-makes the unit start nothing and forward reloads; a restart also becomes a reload. A unit that is enabled or running
-independently is left unchanged.
+makes the unit start nothing and forward reloads; a restart also becomes a reload. That drop-in cancels the conditions of
+the unit's guard. A unit without a guard is left unchanged if it is enabled or running.
 
 Source: systemd.service(5), Type=oneshot, RemainAfterExit=, and the empty value that resets a list.
 """
@@ -17,14 +17,18 @@ from pathlib import Path
 from standfast.agents import contract
 from standfast.agents.programs import run_systemctl, run_systemctl_checked
 from standfast.agents.systemd_ordering import UNITS, reload_units
+from standfast.linux.unit_guard import MARK_DIRECTORY, Mark, has_mark
+from standfast.resources.managed_units import list_replaced_units
 from standfast.wire.agent_calls import DEADLINE_VARIABLE
 from standfast.wire.paths import PREFIX_VARIABLE, quote_file_name
 
 _OFF = frozenset(("disabled", "static", "indirect"))
+_BUSY = "active,activating,deactivating,reloading"
 _BASE = "zz-standfast-0.conf"  # after the administrator's own drop-ins, and before those of the resources
 _TEXT = """# The cluster runs this server here; the unit passes a reload on to it.
 [Unit]
 Description=%N, run by the cluster: this unit only reloads it
+ConditionPathExists=
 [Service]
 Type=oneshot
 RemainAfterExit=yes
@@ -40,6 +44,25 @@ ExecReload=
 ExecStop=
 ExecStopPost=
 """
+
+
+def stop_replaced_units(env: Mapping[str, str], kind: str) -> None:
+    """Stop the distribution's unit if it runs the resource's server. Raises OperationError.
+
+    It may have started before the resource was configured, or in maintenance mode.
+    """
+    if env.get(PREFIX_VARIABLE) or not MARK_DIRECTORY.is_dir():
+        return
+    given = {name.removeprefix("OCF_RESKEY_"): env[name] for name in env if name.startswith("OCF_RESKEY_")}
+    units = [unit for unit in list_replaced_units(kind, given) if has_mark(unit, Mark.REPLACED)]
+    if not units:
+        return
+    listing = run_systemctl(
+        "list-units", "--plain", "--no-legend", "--full", f"--state={_BUSY}", "--", *units
+    )
+    for unit in (words[0] for words in map(str.split, listing.stdout.splitlines()) if words):
+        if not has_mark(unit, Mark.STARTED) and not (UNITS / f"{unit}.d" / _BASE).exists():
+            run_systemctl_checked("stop", "--", unit, limit_s=contract.time_left_s(env))
 
 
 def enable_reload_forwarding(env: Mapping[str, str], units: Sequence[str]) -> None:
@@ -68,7 +91,10 @@ def enable_reload_forwarding(env: Mapping[str, str], units: Sequence[str]) -> No
 def start_forwarder_if_stopped(env: Mapping[str, str]) -> None:
     """Start the forwarding unit if it was stopped, so that logrotate can still reload the server."""
     for unit in _list_forwarding_units(env):
-        with suppress(contract.OperationError):
+        with suppress(OSError, contract.OperationError):
+            if (base := UNITS / f"{unit}.d" / _BASE).read_text() != _TEXT:  # written by an earlier release
+                base.write_text(_TEXT)
+                reload_units()
             run_systemctl("start", "--no-block", "--", unit, limit_s=2)
 
 
@@ -99,7 +125,9 @@ def _can_forward_reloads(unit: str) -> bool:
         return True
     text = run_systemctl_checked("show", "--property=ActiveState,UnitFileState", "--", unit)
     found = dict(line.split("=", 1) for line in text.splitlines() if "=" in line)
-    return found.get("UnitFileState") in _OFF and found.get("ActiveState") in {"inactive", "failed"}
+    state = found.get("UnitFileState")
+    is_off = state in _OFF or (state == "enabled" and has_mark(unit, Mark.REPLACED))
+    return is_off and found.get("ActiveState") in {"inactive", "failed"}
 
 
 def _build_reload_command(env: Mapping[str, str]) -> list[str]:

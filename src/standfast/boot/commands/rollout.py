@@ -20,6 +20,7 @@ LIMIT_S = 900.0  # timeout of each step
         convert=parse_timeout_s,
         default=LIMIT_S,
     ),
+    Option("--force", "Proceed even if data would be lost", can_abbreviate=False),
     description="Each node's services are moved off first. Nodes that already run the selected image are skipped. "
     "An earlier rollout that has stopped is replaced, so this command also rolls back.",
 )
@@ -27,7 +28,7 @@ def main(args: Invocation, paths: BootPaths) -> int:
     """Reboot the nodes that run an outdated image."""
     site = load_site(paths)
     named = [require_node(site, name) for name in expand_node_ranges(args.names)]
-    if rebooted := roll_out(paths, site, named, args.print_line, args.limit):
+    if rebooted := roll_out(paths, site, named, args.print_line, args.limit, force=args.force):
         args.print_line(f"{', '.join(rebooted)}: done")
     else:
         args.print_line("every running node already has its selected image")

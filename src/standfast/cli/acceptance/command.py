@@ -17,8 +17,10 @@ from standfast.cli.ledger.query_context import make_query_context
 from standfast.cli.ledger.report import build_report_document
 from standfast.cli.rhcs.clustat import fetch_raw_status
 from standfast.cli.rollout.obstacles import TEST_ATTRIBUTE
+from standfast.cli.services.operation_runner import FORCE
 from standfast.cli.services.wait import TIMEOUT
 from standfast.command_line.declaration import Command, Invocation, Option, UsageError
+from standfast.command_line.predicted_losses import require_force
 from standfast.errors import StandfastError
 from standfast.operations.daemon_client import make_daemon_client
 from standfast.operations.ledger_files import read_with_preceding_month
@@ -48,6 +50,7 @@ class AcceptanceResult(OperationResult, kw_only=True):
     ),
     Option("--result", "Wait for the last test, show its result and write its report"),
     Option("--peer <resume|record>"),
+    FORCE,
     *(option for option in OPERATION_OPTIONS if option.key != "pair"),
     description="Interrupts every service, and powers off each node while its services run. The test stops at the first "
     "failure, and always moves the services back. This node is fenced last, by another node that is reached over ssh "
@@ -183,6 +186,10 @@ class _AcceptanceTest:
             "move the services back after each step",
             *(f"skip {node_name}" for node_name in record.untested),
         ]
+        nodes = dict.fromkeys(node for nodes in record.placement.values() for node in nodes)
+        require_force(
+            self._runner.cluster.predict_losses(nodes), force=self._args.force, warn=self._operation.warn
+        )
         fencing = " and powers off nodes without a shutdown" if record.fenced_nodes else ""
         return self._operation.approve(plan, f"interrupts all services{fencing}")
 

@@ -15,6 +15,7 @@ from standfast.cli.config.plan import (
     print_plan,
     read_valid_conf,
 )
+from standfast.cli.services.operation_runner import FORCE
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import JSON, YES, Command, Invocation, Option, UsageError
 from standfast.conf.checks.machine import FactCollector
@@ -44,7 +45,7 @@ _AUTO_VERSION = Option(
     JSON,
     VERBOSE,
     description="Shows which services would be interrupted, and for how long. Nothing is changed.",
-    exit_status="0 if the file can be activated or is already active, otherwise 1.",
+    exit_status="0 if the file can be activated without --force or is already active, otherwise 1.",
     getopt=True,
 )
 @Command(
@@ -54,6 +55,7 @@ _AUTO_VERSION = Option(
         "--plan <id>", 'Apply a plan that "standfast config plan" printed, without asking for confirmation'
     ),
     YES,
+    FORCE,
     Option("--json", "Print the plan and the result as JSON, one per line; requires --yes or --plan"),
     _AUTO_VERSION,
     DRY_RUN,
@@ -90,8 +92,9 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, see: FactColl
         )
         return INTERRUPTED
     if not args.json and not found.refusals:
-        args.print_line(f"\nTo apply exactly this plan: standfast config apply --plan {found.id} {args.file}")
-    return 1 if found.refusals else 0
+        options = f"{'--force ' if found.losses else ''}--plan {found.id}"
+        args.print_line(f"\nTo apply exactly this plan: standfast config apply {options} {args.file}")
+    return 1 if found.refusals or found.losses else 0
 
 
 def _is_active(args: Invocation, document: Document, ask: DaemonRequestSender) -> bool:

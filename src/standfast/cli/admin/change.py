@@ -44,7 +44,7 @@ from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 FILE_OPTION = Option("-f, --file <file>", "Use this file instead of the running cluster", key="conf_file")
 DRY_RUN = Option("-n, --dry-run", "Show the plan and change nothing")
-FORCE = Option("--force", "Accept unknown agents, unknown parameters and other likely mistakes")
+FORCE = Option("--force", "Accept a predicted loss, unknown agents and parameters, and other likely mistakes")
 CHANGE_OPTIONS = (DRY_RUN, YES, JSON, VERBOSE, *WAIT_OPTIONS, FILE_OPTION)
 
 

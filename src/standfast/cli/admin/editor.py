@@ -13,6 +13,7 @@ from pathlib import Path
 from standfast.cli.admin.change import build_change_result, make_context, print_change, report_change
 from standfast.cli.admin.change_outcome import ROLLBACK_ON_FAILURE
 from standfast.cli.config.plan import VERBOSE
+from standfast.cli.services.operation_runner import FORCE
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import Command, Invocation, Option, UsageError
 from standfast.conf.edit.masks import mask_secrets
@@ -74,6 +75,7 @@ class _WorkingCopy:
     Option("--resume <file>", "Continue with the text that an earlier run has saved"),
     Option("-n, --dry-run", "Show the plan and keep the text, but change nothing"),
     Option("--yes", "Do not ask for confirmation, and do not reopen the editor after an error"),
+    FORCE,
     VERBOSE,
     *WAIT_OPTIONS,
     ROLLBACK_ON_FAILURE,
@@ -206,6 +208,7 @@ def _activate_text(args: Invocation, context: Context, copy: _WorkingCopy) -> Co
     operation = ChangeConfig(
         edit=build_text_edit(copy.base, copy.path.name, copy.read()),
         source=copy.path.name,
+        force=args.force,
         review=partial(_confirm_change, args, get_config_version(copy.base)),
     )
     change = operation.plan(context)

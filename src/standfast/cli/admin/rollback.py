@@ -6,6 +6,7 @@ from standfast.cli.admin.apply import follow_activation
 from standfast.cli.admin.change import DRY_RUN
 from standfast.cli.config.config import PROGRAM, fetch_active_version, parse_version, read_stored_version
 from standfast.cli.config.plan import VERBOSE, StopError, activate_config
+from standfast.cli.services.operation_runner import FORCE
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation
 from standfast.conf.edit.versions import set_config_version
@@ -19,6 +20,7 @@ from standfast.operations.daemon_client import DaemonRequestSender
     Argument("[<version>]", "The version to restore (default: the one before the active one)"),
     DRY_RUN,
     YES,
+    FORCE,
     JSON,
     VERBOSE,
     *WAIT_OPTIONS,

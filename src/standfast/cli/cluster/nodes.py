@@ -4,6 +4,7 @@ from standfast.cli.admin.arguments import parse_settings
 from standfast.cli.admin.change import FILE_OPTION, change_config
 from standfast.cli.admin.fence_devices import update_fence_device
 from standfast.cli.cluster.operation import OPERATION_OPTIONS, CommandRun, run_command
+from standfast.cli.services.operation_runner import FORCE
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.conf.edit.fence_edits import FenceDeviceSpec
@@ -72,6 +73,7 @@ def replace_node(args: Invocation) -> int:
     *OPERATION_OPTIONS,
     *WAIT_OPTIONS,
     FILE_OPTION,
+    FORCE,
     description="Moves the node's services off, stops it, removes it from the configuration and its failover domains, "
     "and deletes its key. Run it on another node.",
 )

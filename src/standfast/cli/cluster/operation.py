@@ -13,6 +13,7 @@ from standfast.cli.config.plan import VERBOSE
 from standfast.cli.services.wait import DEFAULT_TIMEOUT_S, WaitOutcome, assess_progress
 from standfast.command_line.declaration import JSON, YES, Invocation, Option
 from standfast.command_line.interruption import interrupt_on_termination
+from standfast.command_line.predicted_losses import accept_losses, require_force
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.operations.cluster.context import ClusterContext, ClusterOperation, Plan
@@ -139,9 +140,11 @@ class CommandRun:
         """Plan an operation, execute it once it is approved, and return its summary. Raises StandfastError."""
         plan = operation.plan(self.context)
         self.result.diff = plan.diff
+        require_force(plan.losses, force=bool(self.args.values.get("force")), warn=self.warn)
         self.approve(plan.changes, plan.consequence)
         if self.args.dry_run:
             return plan.summary
+        accept_losses(self.context.ask, plan.losses)
         result = operation.execute(self.context, plan)
         if self.args.values.get("wait") and plan.members:
             self._wait_for_services(plan.members)

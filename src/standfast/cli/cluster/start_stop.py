@@ -1,6 +1,7 @@
 """standfast cluster start, stop and destroy: act on all nodes together."""
 
 from standfast.cli.cluster.operation import OPERATION_OPTIONS, run_operation
+from standfast.cli.services.operation_runner import FORCE
 from standfast.cli.services.wait import WAIT_OPTIONS
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.operations.cluster.destroy import DestroyCluster
@@ -30,6 +31,7 @@ def start_cluster(args: Invocation) -> int:
     Argument("[<node>...]", "Stop only these nodes, after moving their services"),
     WITHOUT,
     *OPERATION_OPTIONS,
+    FORCE,
     Option("--wait", "Wait until all nodes have stopped (the default)"),
     description="Stops all services in dependency order without moving any, and then all nodes. In maintenance mode, "
     "the services keep running. The nodes still start at boot.",
@@ -45,6 +47,7 @@ def stop_cluster(args: Invocation) -> int:
     "standfast cluster destroy",
     WITHOUT,
     *OPERATION_OPTIONS,
+    FORCE,
     description="Stops all services and nodes, deletes the configuration and key on every node, and disables it at boot. "
     "Service data is kept. Copies of the configuration, with its passwords, remain in /etc/cluster/cluster.conf.old and "
     '/var/lib/standfast/former-cluster. To be able to restore the cluster, first run "standfast cluster backup".',

@@ -10,7 +10,11 @@ from msgspec.structs import replace
 
 from standfast.cli.config.plan_summary import summarize_plan
 from standfast.command_line.declaration import Argument, Invocation, Option
-from standfast.command_line.switchover_risks import check_config_plan
+from standfast.command_line.predicted_losses import (
+    accept_losses,
+    find_config_losses,
+    require_force,
+)
 from standfast.conf.checks.machine import FactCollector
 from standfast.conf.edit.change_text import describe_changes
 from standfast.conf.edit.diff import diff_configurations
@@ -91,26 +95,31 @@ def activate_config(
     is_dry_run = "-n" in args.given or "--dry-run" in args.given
     if args.json and not (planned or args.yes or is_dry_run):
         raise StopError(f"{program}: --json needs --yes or --plan, because it cannot prompt for confirmation")
-    found = None
     if not planned:
         found = print_plan(args, title, document, ask)
         if is_dry_run and args.is_brief:
             args.print_line("Dry run: nothing was changed")
-        if found.refusals or is_dry_run:
-            return 1 if found.refusals else 0
+        if found.refusals:
+            return 1
+        require_force(found.losses, force=args.force)
+        if is_dry_run:
+            return 0
         if not args.confirm("\nApply this plan?"):
             raise StopError(f"{program}: nothing was done")
         planned = found.id
-    elif args.is_for_terminal or args.values.get("rollback_on_failure"):
+    else:
         found = _fetch_config_plan(title, document, ask)
+        require_force(found.losses, force=args.force)
+    accept_losses(ask, found.losses)
     submit = partial(submit_config, partial(ask, progress=None if args.json else args.print_line), document)
     answer = submit(plan_id=planned)
     accepted = None if args.given.get("--plan") else found  # an ID stands for exactly one plan
     for _ in poll(_REPLAN_S_MAX, _REPLAN_PAUSE_S):
         if accepted is None or not (isinstance(answer, Rejected) and answer.is_outdated):
             break
-        if (found := _renew_plan(args, document, accepted, ask)) is None:
+        if (renewed := _renew_plan(args, document, accepted, ask)) is None:
             break
+        found = renewed
         answer = submit(plan_id=found.id)
     if isinstance(answer, Undetermined):
         raise answer.make_error()
@@ -121,7 +130,10 @@ def activate_config(
         done += f"\nWarning: {answer.warning}"
     args.out.write(f"{json.encode(answer).decode() if args.json else done}\n")
     args.out.flush()
-    return follow(found)
+    is_followed = (
+        not args.given.get("--plan") or args.is_for_terminal or args.values.get("rollback_on_failure")
+    )
+    return follow(found if is_followed else None)
 
 
 def render_plan(file: str, found: Plan) -> Iterator[str]:
@@ -148,6 +160,7 @@ def render_plan(file: str, found: Plan) -> Iterator[str]:
         yield from _render_section(
             "Not interrupted:", (", ".join(found.untouched),) if found.untouched else ()
         )
+    yield from _render_section("Needs --force:", [loss.text for loss in found.losses])
     yield from _render_section("Not ready:", found.describe_obstacles())
     yield from _render_section("Decisions:", [plan.describe() for plan in found.decisions])
     yield from _render_section("Manual steps:", found.needs)
@@ -232,6 +245,7 @@ def _renew_plan(args: Invocation, document: str, accepted: Plan, ask: DaemonRequ
         status = ask(GetStatus(), timeout_s=ANSWER_S_MAX)
         later = ask(GetPlan(document), timeout_s=ANSWER_S_MAX)
         if isinstance(later, Plan) and is_plan_covered(accepted, later, old, new, status):
+            require_force(find_config_losses(ask, later), force=args.force)
             return later
     return None
 
@@ -240,8 +254,4 @@ def _fetch_config_plan(file: str, document: str, ask: DaemonRequestSender) -> Pl
     answer = ask(GetPlan(document), timeout_s=ANSWER_S_MAX)
     if not isinstance(answer, Plan):
         raise StopError(*describe_refusal(file, answer))
-    try:
-        check_config_plan(ask, answer)
-    except StandfastError as error:
-        return replace(answer, refusals=(*answer.refusals, str(error)))
-    return answer
+    return replace(answer, losses=find_config_losses(ask, answer))

@@ -100,6 +100,7 @@ def _describe_downtime(step: ServicePlan) -> str:
 
 
 def _list_warnings(plan: Plan) -> Iterator[str]:
+    yield from (shorten_names(loss.text) for loss in plan.losses)
     nodes: dict[tuple[str, bool, str], list[str]] = {}
     for obstacle in sorted(plan.obstacles, key=lambda obstacle: not obstacle.is_target):
         nodes.setdefault((label_instance(obstacle.service), obstacle.is_target, obstacle.cause), []).append(

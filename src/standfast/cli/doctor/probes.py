@@ -34,8 +34,10 @@ from standfast.conf.own_node import find_own_node
 from standfast.conf.redact import collect_secrets
 from standfast.conf.syntax.document import Document, Element, walk
 from standfast.linux.programs import run_program
+from standfast.linux.unit_guard import GUARD
 from standfast.resources.builtin import DECLARATIONS
 from standfast.resources.drbd_config import LINBIT_AGENT
+from standfast.resources.managed_units import find_own_unit, list_replaced_units
 from standfast.this_machine.facts import build_search_path, list_local_networks
 from standfast.this_machine.node_settings import (
     find_name_override,
@@ -113,7 +115,7 @@ def find_autostart_conflicts(element: Element, root: Path = Path("/")) -> Iterat
     """Yield what else starts a resource at boot: init's links, systemd's, libvirt's, and the table of file systems."""
     point = element.get("mountpoint") or ""
     what, units = _get_unit_patterns(element)
-    if units:
+    if units and not _is_guarded(element, root):
         for link in sorted(root.glob("etc/systemd/system/*.wants/*.service")):
             if any(fnmatch(link.stem, unit) for unit in units):
                 yield AutostartConflict(what, str(link), f"systemctl disable {link.stem}")
@@ -126,6 +128,13 @@ def find_autostart_conflicts(element: Element, root: Path = Path("/")) -> Iterat
         yield from _find_fstab_conflicts(point.rstrip("/"), root / "etc/fstab")
     if element.name == "vm" and (guest := element.get("name")):
         yield from _find_guest_autostart(guest, root)
+
+
+def _is_guarded(element: Element, root: Path) -> bool:
+    """Return whether the daemon keeps systemd from starting the resource's unit."""
+    parameters = dict(element.attributes)
+    units = (find_own_unit(element.name, parameters), *list_replaced_units(element.name, parameters))
+    return any((root / f"etc/systemd/system/{unit}.d" / GUARD).is_file() for unit in units if unit)
 
 
 def _find_guest_autostart(guest: str, root: Path) -> Iterator[AutostartConflict]:

@@ -2,9 +2,9 @@
 
 from msgspec import json
 
-from standfast.cli.services.operation_runner import NEVER_ASKS
+from standfast.cli.services.operation_runner import FORCE, NEVER_ASKS
 from standfast.command_line.declaration import JSON, Command, Invocation
-from standfast.command_line.switchover_risks import check_own_departure
+from standfast.command_line.predicted_losses import check_own_departure
 from standfast.linux.command_wrapper import INTERRUPTED
 from standfast.operations.daemon_client import (
     DaemonRequestSender,
@@ -20,6 +20,7 @@ from standfast.wire.control.quorum_loss import describe_quorum_loss
     "standfast leave",
     JSON,
     NEVER_ASKS,
+    FORCE,
     description="On a terminal, it warns if the other nodes would lose quorum.",
     extra_argument_hint="run this command on the node that is to leave",
     getopt=True,
@@ -31,7 +32,7 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
         warning = describe_quorum_loss(extract_status(ask(GetStatus())))
         if warning:
             args.print_message(warning)
-    check_own_departure(ask)
+    check_own_departure(ask, force=args.force, warn=lambda text: args.print_error(f"warning: {text}"))
     try:
         answer = ask(LeaveCluster(), progress=lambda text: print(text, file=args.err, flush=True))
     except KeyboardInterrupt:

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import TextIO
 
 from standfast.cli.services.objections import render_warnings
-from standfast.cli.services.operation_runner import NEVER_ASKS
+from standfast.cli.services.operation_runner import FORCE, NEVER_ASKS
 from standfast.command_line.declaration import Command, Invocation
 from standfast.command_line.node_departure import FORECAST_S_MAX, check_local_departure, describe_departure
 from standfast.errors import StandfastError, UnreachableError
@@ -26,6 +26,7 @@ CANCEL_S = 10  # how long an operator at a terminal has to react to a warning
 @Command(
     PROGRAM,
     NEVER_ASKS,
+    FORCE,
     description="On a terminal, it names the services that it interrupts, and warns if the other nodes would lose quorum.",
     extra_argument_hint="run this command on the node that is to reboot",
     getopt=True,

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from standfast.cli.options import Option, OptionError, read_options, render_usage
 from standfast.cli.service_state import qualify_service_name
 from standfast.command_line.operation_plan import show_forecast
+from standfast.command_line.predicted_losses import accept_losses
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ids import InstanceKind, ServiceName, get_instance_kind
 from standfast.linux.command_wrapper import INTERRUPTED, run_cli_main
@@ -21,7 +22,6 @@ from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_
 from standfast.operations.operation import Context
 from standfast.operations.services.lock import SetServiceLock, fetch_service_lock
 from standfast.operations.services.service_operation import STATUS_S_MAX, ServiceAnswer, ServiceOperation
-from standfast.operations.services.switchover import accept_losses
 from standfast.release import release
 from standfast.text import match_node_name
 from standfast.wire.control import protocol as control
@@ -211,12 +211,12 @@ def _execute_request(
 def _find_refusal(
     order: ServiceOperation, context: Context, status: control.Status, *, force: bool
 ) -> ServiceAnswer | None:
-    """Return a failure if the operation would lose writes, or stop a service that cannot start again.
+    """Return a failure if the operation would lose data, or stop a service that cannot start again.
 
     With `force`, tell the cluster instead that the loss is accepted.
     """
     try:
-        accept_losses(context, order.check_losses(context, status, force=force))
+        accept_losses(context.ask, order.check_losses(context, status, force=force))
     except UnreachableError:
         raise
     except StandfastError as error:

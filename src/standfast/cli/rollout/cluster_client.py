@@ -1,10 +1,14 @@
 """The requests that a rollout sends to the cluster through the local daemon."""
 
+from collections.abc import Iterable
+
 from standfast.cli.rollout import machine, obstacles
+from standfast.command_line.predicted_losses import has_data_at_risk, list_forecast_losses
 from standfast.errors import StandfastError, UnreachableError
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.operations.services.move_checks import find_failing_starts
 from standfast.operations.services.standby import fetch_shutdown_blockers
+from standfast.wire.accepted_loss import Loss
 from standfast.wire.control.objections import Objection
 from standfast.wire.control.protocol import Answer, DrainNode, Failure, GetStatus, Move, Moves, Status
 from standfast.wire.control.rollout import GetRollout, RolloutCall, RolloutOrder, RolloutStatus
@@ -39,6 +43,14 @@ class ClusterClient:
         if not isinstance(answer, Moves):
             raise _make_refusal_error(answer)
         return answer
+
+    def predict_losses(self, nodes: Iterable[str]) -> tuple[Loss, ...]:
+        """Return the data that are lost if each of these nodes is taken out in turn."""
+        if not has_data_at_risk(self.fetch_status()):
+            return ()
+        return list_forecast_losses(
+            move for name in nodes for move in self.drain(name, drained=True, plan=True).moves
+        )
 
     def explain_why_node_is_needed(self, name: str, order: RolloutOrder) -> str:
         """Return why the other nodes cannot do without this one now, whatever runs on it."""

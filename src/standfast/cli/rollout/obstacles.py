@@ -16,7 +16,6 @@ from standfast.wire.control.rollout import RolloutOrder, RolloutStatus
 from standfast.wire.endpoints import EndpointStatus
 from standfast.wire.health import Check
 from standfast.wire.replica_agent import ConditionKind
-from standfast.wire.replica_slots import describe_losses
 from standfast.wire.replica_stalls import describe_stall, list_lagging_secondaries
 
 TEST_ATTRIBUTE = "standfast-cluster-test"  # set on a node while it runs `standfast cluster test`
@@ -98,15 +97,6 @@ def predict_service_loss(plan: Moves, order: RolloutOrder, name: str) -> str:
                 f"to allow that: --may-stop {get_configured_name(move.service)}"
             )
     return plan.refusal
-
-
-def predict_switchover_losses(clones: Iterable[ReplicaStatus], nodes: Collection[str]) -> Iterator[str]:
-    """Describe the replication slots and unlogged data that a rollout on these nodes would lose."""
-    for clone in clones:
-        reports = {copy.node: copy.report for copy in clone.copies if copy.report is not None}
-        primary = reports.pop(clone.primary or "", None)
-        if primary and clone.primary in nodes and (loss := describe_losses(primary, reports.values())):
-            yield f"{clone.service}: {loss} when the primary leaves {clone.primary}"
 
 
 def describe_invalid_files(clones: Iterable[ReplicaStatus], nodes: Collection[str]) -> Iterator[str]:

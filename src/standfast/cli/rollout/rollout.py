@@ -15,13 +15,14 @@ from msgspec.structs import replace
 from standfast.cli.rollout import machine, unit_turn
 from standfast.cli.rollout.cluster_client import ClusterClient
 from standfast.cli.rollout.follow import follow_rollout, render_outcome, render_rollout_plan
-from standfast.cli.rollout.obstacles import describe_invalid_files, predict_switchover_losses
+from standfast.cli.rollout.obstacles import describe_invalid_files
 from standfast.cli.services.drain import render_plan
 from standfast.cli.services.objections import render_warnings
-from standfast.cli.services.operation_runner import NEVER_ASKS
+from standfast.cli.services.operation_runner import FORCE, NEVER_ASKS
 from standfast.cli.services.readiness import refresh_readiness
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.command_line.known_guesses import ROLLOUT_HINTS
+from standfast.command_line.predicted_losses import require_force
 from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.command_wrapper import INTERRUPTED
@@ -46,7 +47,7 @@ PROGRAM = "standfast cluster rollout"
 _PRIMARY_NAME = "standfast cluster rollout"
 LIMIT_S = 3600
 
-_ORDERING = {"--without", "--may-stop", "--limit", "--settle"}
+_ORDERING = {"--without", "--may-stop", "--limit", "--settle", "--force"}
 _GOES_WITH = {  # by what is asked for; "": only to look
     "--continue": {"--no-wait"},
     "--cancel": set(),
@@ -70,6 +71,7 @@ _GOES_WITH = {  # by what is asked for; "": only to look
     Option("--settle <seconds>", f"How long a node must stay healthy (default: {SETTLE_S})"),
     Option("--no-wait", "Return immediately; the cluster continues the rollout"),
     NEVER_ASKS,
+    FORCE,
     Option("--continue", "Resume a stopped rollout"),
     Option("--cancel", "Cancel the rollout; a running program is not terminated"),
     Option("--json", "Print the rollout's progress as JSON and exit"),
@@ -211,6 +213,8 @@ def _start_rollout(cluster: ClusterClient, order: RolloutOrder, args: Invocation
     for name in order.nodes:
         if found := cluster.find_drain_obstacle(name, order):
             raise StandfastError(f"cannot start the rollout: {found}", code="rollout-refused")
+    losses = cluster.predict_losses(order.nodes)
+    require_force(losses, force=args.force, warn=lambda text: args.print_line(f"warning: {text}"))
     out.write(render_rollout_plan(order))
     refresh_readiness(args, None)
     status = cluster.fetch_status()
@@ -233,8 +237,6 @@ def _start_rollout(cluster: ClusterClient, order: RolloutOrder, args: Invocation
             out.write(text if plan.moves else f"{name}: no services\n")
             out.write(render_warnings(cluster.fetch_shutdown_blockers(name, order), name))
         return 0
-    losses = predict_switchover_losses(clones, order.nodes)
-    out.writelines(f"warning: {replace_unprintable(loss)}\n" for loss in losses)
     rollout = cluster.send_rollout_request(BeginRollout(order)).rollout
     if rollout is None or rollout.order.id != order.id:
         _check_no_rollout_running(rollout)
@@ -313,4 +315,5 @@ def _run_unit_hook(
             raise
         out.write("this node is not in the cluster, so nothing has to move\n")
         return
-    unit_turn.drain_before_systemd_unit(cluster, _build_rollout_request(status, given, (), environ), out)
+    order = _build_rollout_request(status, given, (), environ)
+    unit_turn.drain_before_systemd_unit(cluster, order, out, force="--force" in given)

@@ -10,6 +10,7 @@ from standfast.cli.rollout import machine, pending_upgrades
 from standfast.cli.rollout.cluster_client import ClusterClient
 from standfast.cli.rollout.follow import follow_rollout
 from standfast.cli.rollout.turn_checkpoint import get_checkpoint_path, read_checkpoint, write_checkpoint
+from standfast.command_line.predicted_losses import require_force
 from standfast.errors import StandfastError
 from standfast.linux.systemd import query_systemd
 from standfast.linux.waiting import pause
@@ -32,11 +33,15 @@ def is_outside_cluster(environ: Mapping[str, str]) -> bool:
     return machine.has_systemd(environ) and query_systemd("is-active", "standfastd") == "inactive"
 
 
-def drain_before_systemd_unit(cluster: ClusterClient, order: RolloutOrder, out: TextIO) -> None:
+def drain_before_systemd_unit(
+    cluster: ClusterClient, order: RolloutOrder, out: TextIO, *, force: bool
+) -> None:
     """Wait until this node is drained, unless the unit has no work. Raises StandfastError if the unit must not run."""
     if not pending_upgrades.has_pending_upgrades(order.unit):
         out.write(f"{order.unit} has nothing to install\n")
         return
+    losses = cluster.predict_losses(order.nodes)
+    require_force(losses, force=force, warn=lambda text: print(f"warning: {text}", file=out))
     rollout = follow_rollout(
         cluster,
         _start_rollout_when_free(cluster, order, out),

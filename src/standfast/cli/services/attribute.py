@@ -4,7 +4,7 @@ import shlex
 
 from msgspec import json
 
-from standfast.cli.services.operation_runner import NEVER_ASKS, run_operation
+from standfast.cli.services.operation_runner import FORCE, NEVER_ASKS, run_operation
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
 from standfast.command_line.operation_plan import render_moves
 from standfast.conf.syntax.attribute_syntax import describe_invalid_attribute
@@ -84,6 +84,7 @@ def _get_attribute(args: Invocation) -> int:
     Option("--transient", "Keep the value only until the node leaves, is fenced or reboots"),
     _DRY_RUN,
     NEVER_ASKS,
+    FORCE,
 )
 @Command(
     f"{PROGRAM} delete",
@@ -93,6 +94,7 @@ def _get_attribute(args: Invocation) -> int:
     Option("--transient", "Keep the durable value"),
     _DRY_RUN,
     NEVER_ASKS,
+    FORCE,
 )
 def _change_attribute(args: Invocation) -> int:
     _validate_attribute(args)
@@ -104,6 +106,7 @@ def _change_attribute(args: Invocation) -> int:
         transient=args.transient,
         needs_forecast=args.dry_run,
         wants_forecast=args.is_for_terminal,
+        force=args.force,
     )
     return run_operation(args, request, show_plan=_show_plan, show_result=_show_result)
 

@@ -15,7 +15,7 @@ from standfast.operations.services.bans import BanPlan, BanService, ClearBans, N
 from standfast.text import replace_unprintable
 
 _SERVICE = Argument("<service>", "A service, a clone, or the primary role of a clone such as primary:db")
-_OPTIONS = (DRY_RUN, YES, JSON, *WAIT_OPTIONS)
+_OPTIONS = (FORCE, DRY_RUN, YES, JSON, *WAIT_OPTIONS)
 
 
 @Command(
@@ -28,7 +28,6 @@ _OPTIONS = (DRY_RUN, YES, JSON, *WAIT_OPTIONS)
         key="duration_s",
         convert=parse_lifetime_s,
     ),
-    FORCE,
     *_OPTIONS,
     description="The service leaves the node and does not start there, even if no other node is available. "
     "The ban survives a cold start.",
@@ -46,7 +45,8 @@ def _ban_service(args: Invocation) -> int:
 @Command(f"{PROGRAM} clear", _SERVICE, Argument("[<node>]", "Clear only the ban from this node"), *_OPTIONS)
 def _clear_bans(args: Invocation) -> int:
     return _change_bans(
-        args, ClearBans(service=ServiceName(qualify_service_name(args.service)), node=args.node)
+        args,
+        ClearBans(service=ServiceName(qualify_service_name(args.service)), node=args.node, force=args.force),
     )
 
 

@@ -44,7 +44,7 @@ _EXIT_STATUS = "0 if all planned moves succeeded, otherwise 1."
 
 
 @Command("standfast drain", *_PARAMETERS, FORCE, exit_status=_EXIT_STATUS, getopt=True)
-@Command("standfast undrain", *_PARAMETERS, exit_status=_EXIT_STATUS, getopt=True)
+@Command("standfast undrain", *_PARAMETERS, FORCE, exit_status=_EXIT_STATUS, getopt=True)
 def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
     """Print the plan, drain or undrain the node, and wait for the services."""
     return run_operation(
@@ -52,7 +52,7 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
         SetStandby(
             nodes=tuple(args.node),
             standby=args.subcommand == "drain",
-            force=bool(args.values.get("force")),
+            force=args.force,
             serving_timeout_s=args.timeout,
         ),
         show_plan=_show_drain_plan,
@@ -96,6 +96,7 @@ def _parse_reason(text: str) -> str:
     "standfast node unstandby",
     Argument("[<node>...]", _NODES.text, required_unless="--all"),
     Option("--all", "Every node in standby, except for node maintenance or a rollout"),
+    FORCE,
     *_STANDBY_PARAMETERS,
     exit_status=_EXIT_STATUS,
 )
@@ -114,7 +115,7 @@ def set_standby(args: Invocation, ask: DaemonRequestSender | None = None) -> int
             nodes=tuple(args.node),
             standby=args.subcommand == "standby",
             must_run=args.wait,
-            force=bool(args.values.get("force")),
+            force=args.force,
             reason=args.values.get("reason") or "",
             serving_timeout_s=args.timeout,
         ),

@@ -30,7 +30,7 @@ PLAN_ONLY = Option(
     "-n, --dry-run, --plan", "Show which services would move, and change nothing", key="dry_run"
 )
 FORCE = Option(
-    "--force", "Proceed even if writes may be lost, or a service cannot start again", can_abbreviate=False
+    "--force", "Proceed even if data would be lost, or a service cannot start again", can_abbreviate=False
 )
 NEVER_ASKS = Option("--yes", "Accepted for scripts; this command never asks for confirmation")
 

@@ -118,8 +118,6 @@ def _show_plan(named: Collection[str], args: Invocation, plan: ControlPlan) -> i
                 is_brief=args.is_brief,
             )
         )
-        for loss in (move.loss for move in plan.moves if move.loss):
-            args.print_error(f"warning: {replace_unprintable(loss)}")
         print_side_effects(args, plan.moves, named)
         return 0
     step, is_refused = plan.steps[0], isinstance(plan.forecast, str) or bool(plan.forecast.refusal)

@@ -19,10 +19,11 @@ from standfast.cluster.forecast.planned_actions import (
     group_by_service,
 )
 from standfast.cluster.forecast.request_forecast import RequestForecast
+from standfast.cluster.replicas.switchover import predict_switchover_loss
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.lone_updates import list_inactive_updates
-from standfast.conf.instances import get_configured_name, get_copy_node, is_copy
+from standfast.conf.instances import get_configured_name, get_copy_node, is_copy, is_primary
 from standfast.ids import ServiceName
 from standfast.resources.builtin import AUXILIARY_TYPES
 from standfast.services.clones.copy_set import CopySet
@@ -217,13 +218,18 @@ def _plan_transition(
         what = "restart" if before == after else "relocate"
     because = planned[0].because if what != "stop" or last is None else str(last.because)  # why it stays down
     runs = {"start": 0, "stop": None, "migrate": 0, "release": 0}
+    name = planned[0].service
+    source = "" if before is None else state.name_of(before)
+    target = "" if after is None else forecast.after.name_of(after)
+    is_demoted = is_primary(name) and what in ("stop", "restart", "relocate")
     return ServicePlan(
-        service=planned[0].service,
+        service=name,
         what=what,
-        before="" if before is None else state.name_of(before),
-        after="" if after is None else forecast.after.name_of(after),
+        before=source,
+        after=target,
         because=condition or because,
         outage_ms=runs[what] if what in runs else _estimate_outage_ms(record),
+        loss=predict_switchover_loss(state, get_configured_name(name), source, target) if is_demoted else "",
     )
 
 

@@ -232,12 +232,16 @@ async def _run_command(visit: RequestContext, command: CommandToRun) -> Task:
 
 @pin_released_name("Approved")
 class ApprovedChange(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """An edited cluster.conf based on `version`, with the id of its reviewed plan and a comment for the version list."""
+    """An edited cluster.conf based on `version`, with the id of its reviewed plan and a comment for the version list.
+
+    `force` accepts the `losses` of the plan.
+    """
 
     version: int
     text: str
     plan: str
     comment: str = ""
+    force: bool = False
 
 
 @ENDPOINTS.route("GET", "/clusters/{cluster}/config", Right.CONFIG)
@@ -261,8 +265,12 @@ async def _apply_change(visit: RequestContext, approved: ApprovedChange) -> Task
     """Activate an edited cluster.conf as planned. Status 409 is as for the plan."""
     visit.audit_action = f"apply plan {approved.plan} to version {approved.version} of cluster.conf"
     edited = EditedConfiguration(version=approved.version, text=approved.text)
-    change = await visit.console.configurations.prepare(visit.cluster, edited, visit.requester)
-    return visit.console.activations.start(change, approved.plan, visit.requester, comment=approved.comment)
+    change = await visit.console.configurations.prepare(
+        visit.cluster, edited, visit.requester, force=approved.force
+    )
+    return visit.console.activations.start(
+        change, approved.plan, visit.requester, comment=approved.comment, force=approved.force
+    )
 
 
 class NewCluster(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -280,9 +288,19 @@ class JoiningNode(NodeToPair, frozen=True, kw_only=True):
 
 
 class LeavingNode(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Options for removing a node. `stops` allows a restart of the whole cluster if the services cannot keep running."""
+    """Options for removing a node. `stops` allows a restart of the whole cluster if the services cannot keep running.
+
+    `force` accepts a predicted loss of data.
+    """
 
     stops: bool = False
+    force: bool = False
+
+
+class ClusterDeletion(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Options for deleting a cluster. `force` accepts a predicted loss of data."""
+
+    force: bool = False
 
 
 @ENDPOINTS.route("GET", "/newcomers", AccessRequirement.ADD)
@@ -314,13 +332,15 @@ async def _remove_node(visit: RequestContext, node: LeavingNode) -> Task:
     """Remove a node permanently. Its services move to other nodes and its configuration is deleted."""
     name = visit.path_params["node"]
     visit.audit_action = f"remove the node {name}"
-    return await visit.console.jobs.remove_node(visit.cluster, name, visit.requester, stops=node.stops)
+    return await visit.console.jobs.remove_node(
+        visit.cluster, name, visit.requester, stops=node.stops, force=node.force
+    )
 
 
 @ENDPOINTS.route("POST", "/clusters/{cluster}/end", Right.MEMBERSHIP)
-async def _delete_cluster(visit: RequestContext) -> Task:
+async def _delete_cluster(visit: RequestContext, deletion: ClusterDeletion) -> Task:
     """Stop a cluster and delete its configuration from all nodes. Also requires `remove`."""
     visit.audit_action = "delete the cluster"
     visit.require_permission(Right.REMOVE)
     visit.console.drafts.discard_matching(cluster=visit.cluster)
-    return await visit.console.jobs.delete_cluster(visit.cluster, visit.requester)
+    return await visit.console.jobs.delete_cluster(visit.cluster, visit.requester, force=deletion.force)

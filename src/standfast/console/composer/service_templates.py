@@ -246,9 +246,7 @@ _UNIT = GuidedForm(
     key="unit",
     title="Virtual IP with a systemd unit",
     about="A server such as nginx, at an address that moves with it",
-    requirements=(
-        "The unit is installed on every node, and is stopped and disabled, so that only the cluster starts it.",
-    ),
+    requirements=("The unit is installed on every node.",),
     step="service {name} added",
     build_fields=lambda document: (
         _NAME,

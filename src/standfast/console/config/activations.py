@@ -107,12 +107,14 @@ class ActivationRunner:
         draft_text: str = "",
         plan_again: Planner | None = None,
         moves: Collection[tuple[str, str]] = (),
+        force: bool = False,
     ) -> Task:
         """Activate a change according to a plan; raises RequestError.
 
         The task fails if one of `services` does not run afterwards. The user's draft is deleted once the change is
         active, provided that its text is still `draft_text`. `plan_again` replaces a plan that has become outdated.
         `moves` has those of `services` that then move to a newly preferred node, each with that node.
+        `force` accepts the losses of the plan.
         """
         if len(comment) > COMMENT_CHARS_MAX:
             raise TooLargeError(
@@ -127,7 +129,7 @@ class ActivationRunner:
         fail_counts: dict[str, int] = {row.name: row.fail_count for row in rows if row.fail_count}
 
         async def work(progress: RunningTask) -> TaskOutcome:
-            outcome = await self._apply_change(change, plan, asker, progress, plan_again)
+            outcome = await self._apply_change(change, plan, asker, progress, plan_again, force=force)
             if outcome.state is not TaskState.DONE:
                 text = f"the node reported an error for version {change.new}; see the task's output"
                 return replace(outcome, text=outcome.text or text)
@@ -173,12 +175,15 @@ class ActivationRunner:
         asker: Requester,
         progress: RunningTask,
         plan_again: Planner | None,
+        *,
+        force: bool,
     ) -> TaskOutcome:
         """Run the activation. Any start or stop in the cluster outdates a plan, so it may need several attempts."""
         attempts = 0
         while True:
             transitions = self._list_transitions(change.cluster)
-            call = build_command_call(("standfast", "apply", "--plan", plan, "-"), asker, change.text)
+            command = ("standfast", "apply", *(["--force"] if force else ()), "--plan", plan, "-")
+            call = build_command_call(command, asker, change.text)
             outcome = await self._commands.run_streaming(change.cluster, call, progress)
             attempts += 1
             later = None

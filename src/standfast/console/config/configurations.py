@@ -7,6 +7,7 @@ from msgspec.structs import asdict, replace
 
 from standfast.cluster.replication.feature_level import Requirement, find_config_feature_level
 from standfast.cluster.state import PROTOCOL_VERSION
+from standfast.command_line.predicted_losses import describe_loss_refusal
 from standfast.conf.checks.findings import Finding, Level, render_finding, split_new_findings
 from standfast.conf.checks.update import REFUSED_IN_EDITS
 from standfast.conf.checks.validate import validate
@@ -178,11 +179,16 @@ class ConfigurationManager:
             **asdict(review.plan), warnings=tuple(render_finding(FILE, warning) for warning in warnings)
         )
 
-    async def prepare(self, cluster: str, edited: EditedConfiguration, asker: Requester) -> PreparedChange:
+    async def prepare(
+        self, cluster: str, edited: EditedConfiguration, asker: Requester, *, force: bool = False
+    ) -> PreparedChange:
         """Return an edited file, ready for activation; raises RequestError unless its review allows that."""
         review = await self.review(cluster, edited, asker)
         if review.change is None or review.plan is None or review.plan.refusals:
             raise _make_rejection(review)
+        if review.plan.losses and not force:
+            text = describe_loss_refusal(review.plan.losses, 'set "force"')
+            raise ConflictError(text, code="loss-predicted")
         return review.change
 
     async def _find_missing_programs(

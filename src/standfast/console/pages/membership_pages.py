@@ -1,7 +1,9 @@
 """Pages to add and remove clusters and nodes. Each first shows what will be written, stopped or removed, and where."""
 
+from msgspec.structs import replace
 from starlette.responses import Response
 
+from standfast.command_line.predicted_losses import list_full_stop_losses
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.http_errors import ConflictError, RequestError
 from standfast.console.nodes.pairing import parse_address
@@ -13,6 +15,7 @@ from standfast.console.pages.page_rendering import get_requested_cluster, render
 from standfast.console.pages.template_functions import cluster_url, node_url
 from standfast.console.web.request_context import RequestContext
 from standfast.console.work.job import JobAction
+from standfast.wire.accepted_loss import Loss
 from standfast.wire.management.ricci import Daemon, Right
 
 NODES_MAX = 16  # in the form
@@ -113,6 +116,7 @@ async def confirm_start_or_stop(visit: RequestContext) -> Response:
         title=f"{'Start' if starts else 'Stop'} {cluster.name} on all nodes",
         found=None,
         notes=notes,
+        losses=() if starts else _list_stop_losses(cluster),
         acknowledgement="" if starts else f"I understand that all services of {cluster.name} will stop",
         verb="Start all nodes" if starts else "Stop all nodes",
         action=cluster_url(cluster.id, "start-all" if starts else "stop-all"),
@@ -126,9 +130,19 @@ async def start_or_stop_cluster(visit: RequestContext) -> Response:
     visit.audit_action = f"{'start' if starts else 'stop'} all nodes"
     if not starts:
         await _require_confirmation(visit)
+    force = not starts and await _is_forced(visit)
     action = JobAction.START if starts else JobAction.STOP
-    task = visit.console.jobs.start_or_stop_cluster(visit.cluster, action, visit.requester)
+    task = visit.console.jobs.start_or_stop_cluster(visit.cluster, action, visit.requester, force=force)
     return visit.redirect(f"/tasks/{task.id}")
+
+
+def _list_stop_losses(cluster: ClusterPicture) -> tuple[Loss, ...]:
+    status = cluster.status
+    return list_full_stop_losses(status) if status and status.maintenance is None else ()
+
+
+async def _is_forced(visit: RequestContext) -> bool:
+    return (await visit.read_form()).get("force") == "yes"
 
 
 def _is_two_node(cluster: ClusterPicture) -> bool:
@@ -162,6 +176,8 @@ async def confirm_remove_node(visit: RequestContext) -> Response:
     """Show the effects of permanently removing a node, and ask for confirmation."""
     cluster, node = get_requested_cluster(visit), get_requested_node(visit)
     effects = await predict_consequences(visit, ("standfast", "drain", node.name, "-n", "--json"))
+    if effects.losses:  # the form asks for the force
+        effects = replace(effects, refusal="")
     status = find_node_status(cluster, node.name)
     is_offered = _can_switch_to_two_node_mode(cluster, node.name)
     return render_page(
@@ -176,6 +192,7 @@ async def confirm_remove_node(visit: RequestContext) -> Response:
             *((_LEAVES_TWO_NODE_MODE,) if _is_two_node(cluster) else ()),
         ),
         offers_two_node_mode=is_offered,
+        losses=effects.losses,
         acknowledgement=f"Permanently remove {node.name} from {cluster.name}",
         verb=f"Remove {node.name}",
         action=f"{node_url(cluster.id, node.name)}/remove",
@@ -189,7 +206,9 @@ async def remove_node(visit: RequestContext) -> Response:
     visit.audit_action = f"remove the node {name}"
     await _require_confirmation(visit)
     stops = _is_two_node(get_requested_cluster(visit)) or (await visit.read_form()).get("stops") == "yes"
-    task = await visit.console.jobs.remove_node(visit.cluster, name, visit.requester, stops=stops)
+    task = await visit.console.jobs.remove_node(
+        visit.cluster, name, visit.requester, stops=stops, force=await _is_forced(visit)
+    )
     return visit.redirect(f"/tasks/{task.id}")
 
 
@@ -231,6 +250,7 @@ async def confirm_destroy_cluster(visit: RequestContext) -> Response:
         "confirm.html",
         title=f"Delete the cluster {cluster.name}",
         found=None,
+        losses=_list_stop_losses(cluster),
         notes=(
             f"All services ({count}) will stop.",
             "cluster.conf and the cluster key are deleted from every node. Service data is kept.",
@@ -248,7 +268,9 @@ async def destroy_cluster(visit: RequestContext) -> Response:
     visit.require_permission(Right.MEMBERSHIP)
     await _require_confirmation(visit)
     visit.console.drafts.discard_matching(cluster=visit.cluster)
-    task = await visit.console.jobs.delete_cluster(visit.cluster, visit.requester)
+    task = await visit.console.jobs.delete_cluster(
+        visit.cluster, visit.requester, force=await _is_forced(visit)
+    )
     return visit.redirect(f"/tasks/{task.id}")
 
 

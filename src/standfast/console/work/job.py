@@ -50,6 +50,7 @@ class MembershipJob(Struct, frozen=True, kw_only=True):
     node: str = ""  # the one to add or remove
     links: tuple[str, ...] = ()  # the added node's addresses on the additional links
     stops: bool = False  # the whole cluster may be stopped
+    force: bool = False  # data may be lost
 
 
 class LegacyStep(Struct, frozen=True):

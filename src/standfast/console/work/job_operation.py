@@ -8,6 +8,7 @@ from typing import assert_never
 
 from msgspec.structs import replace
 
+from standfast.command_line.predicted_losses import accept_losses, require_force
 from standfast.console.nodes.agent_client import AgentClient
 from standfast.console.nodes.agent_transport import AgentTransport
 from standfast.console.nodes.remote_coordinator import RemoteCoordinator
@@ -101,13 +102,17 @@ def _perform_job(job: MembershipJob, context: ClusterContext) -> None:
             _perform(context, AddNode(node=job.node, links=job.links, may_stop=job.stops))
         case JobAction.REMOVE:
             _finish_earlier_attempt(job, context)
-            _perform(context, RemoveNode(node=job.node, may_stop=job.stops, may_omit_two_node=not job.stops))
+            _perform(
+                context,
+                RemoveNode(node=job.node, may_stop=job.stops, may_omit_two_node=not job.stops),
+                force=job.force,
+            )
         case JobAction.DESTROY:
-            _perform(context, DestroyCluster())
+            _perform(context, DestroyCluster(), force=job.force)
         case JobAction.START:
             _perform(context, StartCluster(without=_list_skipped_nodes(job, context)))
         case JobAction.STOP:
-            _perform(context, StopCluster(without=_list_skipped_nodes(job, context)))
+            _perform(context, StopCluster(without=_list_skipped_nodes(job, context)), force=job.force)
         case _:
             assert_never(job.action)
 
@@ -119,7 +124,7 @@ def _list_skipped_nodes(job: MembershipJob, context: ClusterContext) -> tuple[st
     return tuple(node.name for node in nodes if node.name.lower() not in reachable)
 
 
-def _perform(context: ClusterContext, operation: ClusterOperation[Plan]) -> None:
+def _perform(context: ClusterContext, operation: ClusterOperation[Plan], *, force: bool = False) -> None:
     try:
         plan = operation.plan(context)
     except RefusedError as error:
@@ -128,8 +133,10 @@ def _perform(context: ClusterContext, operation: ClusterOperation[Plan]) -> None
                 'to accept the downtime here, allow a restart of the whole cluster ("stops" in the REST API)'
             )
         raise
+    require_force(plan.losses, force=force, warn=context.reporter.warn)
     if plan.changes:
         context.reporter.report("\n  ".join(("Plan:", *plan.changes)))
+    accept_losses(context.ask, plan.losses)
     context.reporter.report(operation.execute(context, plan).summary)
 
 

@@ -106,10 +106,14 @@ class JobRunner:
         )
         return self._start(f"Add the node {node.name}", asker, job)
 
-    async def remove_node(self, cluster: str, name: str, asker: Requester, *, stops: bool = False) -> Task:
+    async def remove_node(
+        self, cluster: str, name: str, asker: Requester, *, stops: bool = False, force: bool = False
+    ) -> Task:
         """Remove a node, or complete its removal; `stops` as for `add_node`. Raises NodeError, ConflictError."""
         member = self._choose_member(cluster, but=name)
-        job = replace(self._make_job(JobAction.REMOVE, cluster, member, asker), node=name, stops=stops)
+        job = replace(
+            self._make_job(JobAction.REMOVE, cluster, member, asker), node=name, stops=stops, force=force
+        )
         files = await AgentClient(self._clusters.identity, member, asker.account, asker.host).read_files()
         try:
             document = parse("cluster.conf", files.cluster_conf.encode())
@@ -119,7 +123,7 @@ class JobRunner:
             raise ConflictError(str(error), code=error.code) from error
         return self._start(f"{REMOVAL_TITLE}{name}", asker, job)
 
-    async def delete_cluster(self, cluster: str, asker: Requester) -> Task:
+    async def delete_cluster(self, cluster: str, asker: Requester, *, force: bool = False) -> Task:
         """Destroy a cluster. Raises ConflictError if one of its nodes is not paired."""
         kept, picture = self._clusters.get(cluster), self._clusters.get_status(cluster)
         if unpaired := sorted({node.name for node in picture.nodes} - {node.name for node in kept.nodes}):
@@ -127,10 +131,12 @@ class JobRunner:
                 f"not paired with this console: {', '.join(unpaired)}; pair or remove these nodes first",
                 code="cluster-end",
             )
-        job = self._make_job(JobAction.DESTROY, cluster, kept.nodes[0], asker)
+        job = replace(self._make_job(JobAction.DESTROY, cluster, kept.nodes[0], asker), force=force)
         return self._start(f"Delete the cluster {kept.name}", asker, job)
 
-    def start_or_stop_cluster(self, cluster: str, action: JobAction, asker: Requester) -> Task:
+    def start_or_stop_cluster(
+        self, cluster: str, action: JobAction, asker: Requester, *, force: bool = False
+    ) -> Task:
         """Start or stop all reachable nodes; a restart of the console does not repeat this. Raises ConflictError."""
         picture = self._clusters.get_status(cluster)
         reachable = {node.name for node in picture.nodes if node.daemon is not None}
@@ -141,7 +147,7 @@ class JobRunner:
                 code="cluster-silent",
             )
         coordinator = min(nodes, key=lambda node: node.name != picture.spokesman)
-        job = replace(self._make_job(action, cluster, coordinator, asker), nodes=nodes)
+        job = replace(self._make_job(action, cluster, coordinator, asker), nodes=nodes, force=force)
 
         title = f"{action.capitalize()} {picture.name} on all nodes"
         return self._start_task(title, asker, job, partial(self._run_operation, job), ricci.Right.NODE_CMD)

@@ -1,7 +1,7 @@
 """Asks all nodes for a readiness check: of the active services, or of those that a planned configuration changes."""
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 
@@ -29,7 +29,7 @@ from standfast.wire.control.readiness import (
     ReadinessQuestion,
 )
 from standfast.wire.protocol_versions import CHECK_TRIAL_SINCE, READINESS_SINCE
-from standfast.wire.readiness import FindingKind, Readiness, ReadinessFinding, ServiceResult
+from standfast.wire.readiness import Readiness
 
 PROPOSED_SERVICES_MAX = 100  # in one plan, running services first; no more could be checked in its time
 
@@ -125,9 +125,7 @@ class ReadinessHandler:
             StartObstacle(*key, cause, key in targets, key in rejected)
             for key, cause in sorted((causes | rejected).items())
         )
-        return replace(
-            plan, obstacles=tuple(obstacles), needs=(*plan.needs, *list_unmanaged_starts(results, targets))
-        )
+        return replace(plan, obstacles=tuple(obstacles))
 
     def _build_questions(
         self, state: ClusterState, new: Cluster, names: list[ServiceName]
@@ -165,22 +163,6 @@ class ReadinessHandler:
         answer = await answers.get()
         assert isinstance(answer, ReadinessAnswer)
         return answer
-
-
-def list_unmanaged_starts(
-    results: Mapping[tuple[ServiceName, str], ServiceResult], targets: Collection[tuple[ServiceName, str]]
-) -> list[str]:
-    """Return the manual steps for units that run or start outside the cluster. Both keys are (service, node).
-
-    A unit that runs on the node where its service starts is adopted, and must not be stopped.
-    """
-    nodes: dict[ReadinessFinding, list[str]] = {}
-    for (service, node), result in results.items():
-        for finding in result.findings:
-            is_duplicate = finding.kind == FindingKind.DUPLICATE and (service, node) not in targets
-            if is_duplicate or finding.kind == FindingKind.AUTOSTART:
-                nodes.setdefault(finding, []).append(node)
-    return [f"on {', '.join(names)}, {finding.cause}; {finding.remedy}" for finding, names in nodes.items()]
 
 
 def _list_check_tests(config: Cluster) -> list[ProposedCheck]:

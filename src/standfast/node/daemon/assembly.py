@@ -18,7 +18,7 @@ from standfast.engine.votequorum_info import VoteCount
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
 from standfast.linux.file_replacement import remove_file
-from standfast.linux.systemd import RUNTIME_UNIT_DIR
+from standfast.linux.systemd import RUNTIME_UNIT_DIR, find_systemd
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.agents.forkserver import ForkServer
 from standfast.node.agreed_timers import get_effective_config
@@ -80,6 +80,7 @@ from standfast.node.daemon.storage.dlm_subsystem import DlmSubsystem
 from standfast.node.daemon.storage.iscsi_imports import IscsiImporter
 from standfast.node.daemon.subsystem import Subsystem
 from standfast.node.daemon.support_subsystem import SupportSubsystem
+from standfast.node.daemon.unit_guard_subsystem import UnitGuardSubsystem
 from standfast.node.daemon.watchdog_keeper import StateMachineCallbacks, WatchdogKeeper
 from standfast.node.descriptor_reserve import DescriptorReserve
 from standfast.node.fencing.devices import FenceOperationResult
@@ -272,12 +273,14 @@ class Daemon:
             reserve=self._reserve,
             handle_application_call=ApplicationApi(self._locks, self._attributes, history).handle_call,
         )
+        systemd = None if paths.prefix else find_systemd()  # nodes below a prefix share the machine's units
         self._subsystems: tuple[Subsystem, ...] = (
             AgentPreloader(runtime, self._server),
             lifetimes,
             self._fencing,
             self._config,
             self._services,
+            *([] if systemd is None else [UnitGuardSubsystem(runtime, self._service_manager, systemd)]),
             self._iscsi,
             self._endpoints,
             self._locks,

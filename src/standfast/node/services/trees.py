@@ -80,6 +80,8 @@ class TreeStore:
     def __init__(self, directory: Path, boot_id: BootId) -> None:
         self._directory = directory
         self._boot_id = boot_id
+        # Called with the tree that may be running from now on, or with None once the service has stopped.
+        self.on_change: Callable[[ServiceName, ResourceNode | None], None] = lambda _service, _root: None
 
     def save_tree(
         self,
@@ -105,12 +107,14 @@ class TreeStore:
             if not path.exists():
                 spare.rename(path)
             files.replace_or_overwrite_file(path, data)
+        self.on_change(service, root)
 
     def remove_tree(self, service: ServiceName) -> None:
         """Record that no resource of the service is running on this node. Raises OSError.
 
         The file is renamed to keep its space allocated, because /run may be full at the next start.
         """
+        self.on_change(service, None)
         path = self._get_tree_path(service)
         if path.is_dir():
             _remove_tree_file(path)

@@ -60,7 +60,10 @@ INTERRUPTED = (
         "[<node>...]", 'Stop these nodes instead; the options are then those of "standfast cluster stop"'
     ),
     Option("--remove", "Leave permanently, so that the other nodes no longer expect this node's votes"),
-    Option("--force", "Kill unresponsive processes; the other nodes then fence this node"),
+    Option(
+        "--force",
+        "Proceed even if data would be lost. Kill unresponsive processes; the other nodes then fence this node",
+    ),
     Option("--services-only", "Move the services off, but keep voting and fencing (service rgmanager stop)"),
     Option(
         "--keep-services", "Fail unless this node is in maintenance mode, which leaves its services running"
@@ -78,8 +81,8 @@ def main(args: Invocation) -> int:
     """Stop this node, or only its services."""
     if args.keep_services and args.force:
         raise UsageError("--keep-services cannot be combined with --force")
-    if args.services_only and (args.remove or args.force):
-        raise UsageError("--services-only cannot be combined with --remove or --force")
+    if args.services_only and args.remove:
+        raise UsageError("--services-only cannot be combined with --remove")
     paths = build_node_paths(args.environ.get(PREFIX_VARIABLE, ""))
     boot_id = BootId(read_boot_id(args.environ.get(BOOT_ID_VARIABLE, "")))
     if args.is_for_terminal and not (args.after_leave or args.force):
@@ -92,7 +95,7 @@ def main(args: Invocation) -> int:
                 code="not-in-maintenance",
             )
         # A shutdown of the machine runs this as `down`, and cannot be refused.
-        if not (args.has_former_name or args.force or args.after_leave or args.if_leaving):
+        if not (args.has_former_name or args.after_leave or args.if_leaving):
             check_local_departure(args)
         if args.remove:
             args.print_error(describe_permanent_leave().text)

@@ -13,6 +13,7 @@ from standfast.errors import StandfastError
 from standfast.operations.cluster.coordinator import Coordinator
 from standfast.operations.cluster.transport import NodeAccess
 from standfast.operations.operation import Context
+from standfast.wire.accepted_loss import Loss
 
 
 class ClusterContext(Context, frozen=True, kw_only=True):
@@ -30,6 +31,7 @@ class ClusterPlan(Struct, frozen=True, kw_only=True):
     summary: str  # the state afterwards
     changes: tuple[str, ...] = ()
     consequence: str = ""  # what needs confirmation, such as "stops all services"
+    losses: tuple[Loss, ...] = ()  # what needs a force
     diff: str = ""  # of the configuration, without secrets
     members: tuple[str, ...] = ()  # running nodes on which the services can be observed afterwards
 

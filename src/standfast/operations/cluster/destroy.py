@@ -65,6 +65,7 @@ class DestroyCluster(Struct, frozen=True, kw_only=True):
             consequence=" and ".join(
                 filter(None, (stop.consequence, f"destroys the cluster {cluster.name}"))
             ),
+            losses=stop.losses,
             stop=stop,
             configured=configured,
         )

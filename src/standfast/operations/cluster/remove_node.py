@@ -5,7 +5,10 @@ from collections.abc import Collection
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.command_line.switchover_risks import check_departure
+from standfast.command_line.predicted_losses import (
+    find_departure_losses,
+    list_full_stop_losses,
+)
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.versions import increment_config_version
 from standfast.conf.instances import get_configured_name
@@ -22,6 +25,7 @@ from standfast.operations.cluster.maintenance import fetch_status
 from standfast.operations.cluster.node_list import NodeListChange, Restart, RunningCluster
 from standfast.operations.config.change import Edit
 from standfast.operations.daemon_client import ANSWER_S_MAX
+from standfast.wire.accepted_loss import Loss
 from standfast.wire.control.protocol import BeginRemoval, Failure, NodeStatus, Status
 from standfast.wire.node_maintenance import list_maintenance_marks
 from standfast.wire.protocol_versions import REMOVAL_LEAVE_SINCE
@@ -62,6 +66,7 @@ class RemoveNode(Struct, frozen=True, kw_only=True):
         found = {} if error else preflight.inspect_nodes(context, [name])
         key_digest = compute_key_digest(running.files.key)
         facts = {n: f for n, f in found.items() if f.has_conf and f.key_digest == key_digest}
+        losses: tuple[Loss, ...] = ()
         if node is None:
             # The name may be another address of a member.
             facts = {
@@ -74,7 +79,7 @@ class RemoveNode(Struct, frozen=True, kw_only=True):
             nodes = tuple(
                 replace(node_status, local=node_status.name == node.name) for node_status in status.nodes
             )
-            check_departure(context.ask, replace(status, nodes=nodes))
+            losses = find_departure_losses(context.ask, replace(status, nodes=nodes))
             if not facts:
                 context.reporter.warn(
                     f"{name} keeps its files; delete its /etc/cluster before it is connected again"
@@ -92,6 +97,7 @@ class RemoveNode(Struct, frozen=True, kw_only=True):
             consequence="stops all services"
             if restart is Restart.CLUSTER
             else "".join(describe_action("interrupts", services)),
+            losses=list_full_stop_losses(status) if restart is Restart.CLUSTER else losses,
             diff=change.diff if change else "",
             members=running.list_members(without=name),
             facts=facts,

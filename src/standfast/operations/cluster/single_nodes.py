@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from standfast.alerting.problem_builder import format_names, shorten_service_name
 from standfast.command_line.declaration import UsageError
-from standfast.command_line.switchover_risks import check_departure
+from standfast.command_line.predicted_losses import find_departure_losses
 from standfast.conf.model import Cluster
 from standfast.errors import StandfastError
 from standfast.membership.votes import build_vote_table
@@ -68,11 +68,15 @@ class StopNodes(Struct, frozen=True):
             ),
             None,
         )
+        if status:
+            nodes = tuple(replace(node, local=node.name in running) for node in status.nodes)
+            status = replace(status, nodes=nodes)
         changes, consequence = _predict_stop(context, status, running) if status else ([], "")
         return StopPlan(
             summary=_describe_state(facts, "stopped"),
             changes=(*changes, *describe_action("stop", running)),
             consequence=consequence,
+            losses=find_departure_losses(context.ask, status) if status else (),
             running=running,
             leader="",
         )
@@ -156,17 +160,15 @@ def _predict_stop(context: ClusterContext, status: Status, nodes: tuple[str, ...
     """Return the plan's lines for the services, and what needs confirmation."""
     if status.maintenance is not None:
         return [], ""
-    status = replace(status, nodes=tuple(replace(node, local=node.name in nodes) for node in status.nodes))
     if leaving_breaks_quorum(status):
         return [], "leaves the cluster without quorum, which stops all services"
-    check_departure(context.ask, status)
     lines = {
         service.name: f"stop {shorten_service_name(service.name)} on {service.owner}"
         for service in status.services or ()
         if service.owner in nodes
     }
     with suppress(StandfastError):  # the local daemon need not run
-        forecast = SetStandby(nodes=nodes, standby=True, force=True).plan(context).forecast
+        forecast = SetStandby(nodes=nodes, standby=True).predict(context)
         lines |= {
             move.service: _describe_move(move)
             for move in forecast.moves

@@ -7,6 +7,7 @@ from contextlib import suppress
 from msgspec import Struct
 
 from standfast.command_line.declaration import UsageError
+from standfast.command_line.predicted_losses import list_full_stop_losses
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster, is_fencing_required
 from standfast.errors import RefusedError, StandfastError, UnreachableError
@@ -240,6 +241,7 @@ def plan_stop(context: ClusterContext, cluster: str, facts: preflight.Facts) -> 
             if node.manager and node.name not in facts
         )
         preflight.refuse_problems(_describe_frozen_services(quorate[leader]))
+    losses = list_full_stop_losses(quorate[leader]) if stops_services else ()
     keeps_services = not stops_services and any(found.in_maintenance for found in facts.values())
     note = "; services keep running in maintenance mode" if keeps_services else ""
     if stops_services and (not facts[leader].has_steps or quorate[leader].protocol < FULL_STOP_SINCE):
@@ -254,6 +256,7 @@ def plan_stop(context: ClusterContext, cluster: str, facts: preflight.Facts) -> 
             *describe_action("stop", running),
         ),
         consequence="stops all services" if services else "",
+        losses=losses,
         running=running,
         leader=leader if stops_services else "",
     )

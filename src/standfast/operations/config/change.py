@@ -13,7 +13,11 @@ from typing import Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.command_line.switchover_risks import check_config_plan, list_config_switchovers
+from standfast.command_line.predicted_losses import (
+    accept_losses,
+    find_config_losses,
+    require_force,
+)
 from standfast.conf.checks.findings import Finding, Level, render_finding, split_new_findings
 from standfast.conf.checks.machine import MachineFacts
 from standfast.conf.checks.update import REFUSED_IN_EDITS
@@ -43,9 +47,8 @@ from standfast.operations.config.submission import (
     is_overtaken,
     submit_config,
 )
-from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status
+from standfast.operations.daemon_client import ANSWER_S_MAX
 from standfast.operations.operation import Context
-from standfast.operations.services.switchover import accept_losses, check_switchovers
 from standfast.text import replace_unprintable
 from standfast.this_machine.conf_file import lock_for_edit, replace_file
 from standfast.this_machine.facts import collect_machine_facts
@@ -137,7 +140,7 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
     edit: Edit
     file: str | None = None
     refused_codes: Collection[str] = ()
-    force: bool = False  # accept the warnings of `refused_codes`, and the promotion of a stale copy
+    force: bool = False  # accept the warnings of `refused_codes`, and the losses of the plan
     overwrites_local_edits: bool = False  # go on if this node's cluster.conf differs from the active version
     source: str = ""  # the file that a person edited; findings then name their line in it
     follow_up: FollowUp | None = None
@@ -196,9 +199,7 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
             return self._save(context, self.file, plan)
         deadline = monotonic() + RETRY_S_MAX
         while plan.plan is not None:
-            if self.force and (moves := list_config_switchovers(plan.plan)):
-                status = extract_status(context.ask(GetStatus(), timeout_s=ANSWER_S_MAX))
-                accept_losses(context, check_switchovers(context, status, moves, force=True))
+            accept_losses(context.ask, plan.plan.losses)
             ask = partial(context.ask, progress=partial(_report_progress, context, plan.plan))
             outcome = submit_config(ask, plan.text, plan_id=plan.plan.id)
             if isinstance(outcome, Undetermined):
@@ -243,10 +244,10 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
             elif not _has_lost_race(context, answer, change.old):
                 if answer.refusals:
                     raise make_edit_error("\n".join((*answer.refusals, "nothing was changed")))
-                if not self.force:
-                    check_config_plan(context.ask, answer)
+                plan = replace(answer, losses=find_config_losses(context.ask, answer))
+                require_force(plan.losses, force=self.force)
                 return replace(
-                    change, plan=add_plan_steps(answer, self.follow_up.plan() if self.follow_up else ())
+                    change, plan=add_plan_steps(plan, self.follow_up.plan() if self.follow_up else ())
                 )
             _pause_before_retry(deadline)
 

@@ -6,15 +6,21 @@ from contextlib import suppress
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.command_line.switchover_risks import index_checked_secondaries, refuse_stale_successors
+from standfast.command_line.predicted_losses import (
+    accept_losses,
+    find_losses,
+    has_data_at_risk,
+    require_force,
+)
 from standfast.errors import StandfastError
 from standfast.operations.daemon_client import (
     DaemonRequestSender,
     describe_unexpected_response,
     extract_status,
 )
-from standfast.operations.operation import Context
+from standfast.operations.operation import Context, make_loss_warner
 from standfast.text import describe_unknown_node, match_node_name
+from standfast.wire.accepted_loss import Loss
 from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute, SetAttribute
 from standfast.wire.control.protocol import Acknowledged, GetStatus, Move, Moves, PlanAttributes, Status
 
@@ -27,6 +33,7 @@ class AttributePlan(Struct, frozen=True):
     writes: tuple[NodeAttribute, ...]
     current: tuple[NodeAttribute, ...]
     moves: tuple[Move, ...]
+    losses: tuple[Loss, ...] = ()  # that `force` has accepted
 
 
 class ChangeAttribute(Struct, frozen=True, kw_only=True):
@@ -42,6 +49,7 @@ class ChangeAttribute(Struct, frozen=True, kw_only=True):
     transient: bool = False
     needs_forecast: bool = True
     wants_forecast: bool = False
+    force: bool = False  # proceed even if data may be lost
 
     def plan(self, context: Context) -> AttributePlan:
         """Return the writes. Raises StandfastError."""
@@ -56,11 +64,14 @@ class ChangeAttribute(Struct, frozen=True, kw_only=True):
         moves: tuple[Move, ...] = ()
         if self.needs_forecast:
             moves = forecast_writes(context.ask, writes).moves
-        elif self.wants_forecast or index_checked_secondaries(status):
+        elif self.wants_forecast or has_data_at_risk(status):
             with suppress(StandfastError):
                 moves = forecast_writes(context.ask, writes).moves
-        refuse_stale_successors(context.ask, status, moves)
-        return AttributePlan(writes, current, moves if self.needs_forecast or self.wants_forecast else ())
+        losses = find_losses(context.ask, status, moves)
+        require_force(losses, force=self.force, warn=make_loss_warner(context))
+        return AttributePlan(
+            writes, current, moves if self.needs_forecast or self.wants_forecast else (), losses
+        )
 
     def _list_writes(self, node: str, current: tuple[NodeAttribute, ...]) -> tuple[NodeAttribute, ...]:
         if self.value is not None:
@@ -75,6 +86,7 @@ class ChangeAttribute(Struct, frozen=True, kw_only=True):
 
     def execute(self, context: Context, plan: AttributePlan) -> None:
         """Make the writes. Raises StandfastError."""
+        accept_losses(context.ask, plan.losses)
         for write in plan.writes:
             write_attribute(context.ask, write, context.reporter.warn)
         overriding = [

@@ -4,16 +4,20 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
-from standfast.command_line.switchover_risks import refuse_stale_successors
+from standfast.command_line.predicted_losses import (
+    accept_losses,
+    find_losses,
+    require_force,
+)
 from standfast.conf.instances import get_configured_name, get_copy_node, is_primary, make_primary_name
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
 from standfast.operations.daemon_client import extract_status
-from standfast.operations.operation import Context
+from standfast.operations.operation import Context, make_loss_warner
 from standfast.operations.services.attributes import ANSWER_S_MAX, forecast_writes, write_attribute
 from standfast.operations.services.move_checks import describe_refusal, find_failing_starts
 from standfast.operations.services.selection import require_services, resolve_node_name, select_services
-from standfast.operations.services.switchover import check_switchovers
+from standfast.wire.accepted_loss import Loss
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.bans import Ban, build_ban_write, list_bans
 from standfast.wire.control.maintenance import MAINTENANCE_NOTE
@@ -31,6 +35,7 @@ class BanPlan(Struct, frozen=True, kw_only=True):
     bans: tuple[Ban, ...]
     writes: tuple[NodeAttribute, ...]
     moves: tuple[Move, ...]
+    losses: tuple[Loss, ...]  # that `force` has accepted
 
 
 class BanService(Struct, frozen=True, kw_only=True):
@@ -63,8 +68,9 @@ class BanService(Struct, frozen=True, kw_only=True):
         moves = predict()
         if not self.force and (failing := find_failing_starts(context.ask, status, moves, predict)):
             raise StandfastError(describe_refusal(failing), code="request-failed")
-        acceptances = check_switchovers(context, status, moves, force=self.force)
-        return BanPlan(subject=subject, bans=(ban,), writes=acceptances + writes, moves=moves)
+        losses = find_losses(context.ask, status, moves)
+        require_force(losses, force=self.force, warn=make_loss_warner(context))
+        return BanPlan(subject=subject, bans=(ban,), writes=writes, moves=moves, losses=losses)
 
     def execute(self, context: Context, plan: BanPlan) -> None:
         """Store the ban. Raises StandfastError."""
@@ -76,6 +82,7 @@ class ClearBans(Struct, frozen=True, kw_only=True):
 
     service: ServiceName
     node: str | None = None
+    force: bool = False  # proceed even if data may be lost
 
     def plan(self, context: Context) -> BanPlan:
         """Return the bans to clear and the moves that this causes. Raises StandfastError."""
@@ -93,9 +100,10 @@ class ClearBans(Struct, frozen=True, kw_only=True):
             bans = tuple(ban for ban in bans if ban.node == node)
         writes = tuple(build_ban_write(ban, is_cleared=True) for ban in bans)
         moves = forecast_writes(context.ask, writes).moves
-        refuse_stale_successors(context.ask, status, moves)
+        losses = find_losses(context.ask, status, moves)
+        require_force(losses, force=self.force, warn=make_loss_warner(context))
         writes = tuple(build_ban_write(ban, is_cleared=True) for ban in sort_targets_first(bans, moves))
-        return BanPlan(subject=subject, bans=bans, writes=writes, moves=moves)
+        return BanPlan(subject=subject, bans=bans, writes=writes, moves=moves, losses=losses)
 
     def execute(self, context: Context, plan: BanPlan) -> None:
         """Delete the bans. Raises StandfastError."""
@@ -115,6 +123,7 @@ def sort_targets_first(bans: Sequence[Ban], moves: Sequence[Move]) -> list[Ban]:
 
 
 def _write_bans(context: Context, plan: BanPlan) -> None:
+    accept_losses(context.ask, plan.losses)
     for write in plan.writes:
         write_attribute(context.ask, write, context.reporter.warn)
 

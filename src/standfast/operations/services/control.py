@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from standfast.alerting.conditions import is_caused_by
 from standfast.alerting.problem_builder import shorten_service_name
-from standfast.command_line.switchover_risks import index_checked_secondaries
+from standfast.command_line.predicted_losses import accept_losses, index_checked_secondaries
 from standfast.conf.instances import get_configured_name, make_copy_name, make_primary_name
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ids import InstanceKind, ServiceName, get_instance_kind
@@ -41,8 +41,7 @@ from standfast.operations.services.service_operation import (
     is_success,
 )
 from standfast.operations.services.standby import PAUSE_S, QUIET_POLLS
-from standfast.operations.services.switchover import accept_losses
-from standfast.wire.attributes import NodeAttribute
+from standfast.wire.accepted_loss import Loss
 from standfast.wire.control.protocol import (
     PERMANENT,
     Failure,
@@ -100,7 +99,7 @@ class Step(Struct, frozen=True, kw_only=True):
     is_deleted: bool = False  # it is no longer configured, and its stop has failed
     needs_primary: bool = False  # it restarts a clone whose agents choose the next primary
     answer: ServiceOperationResult | None = None
-    acceptances: tuple[NodeAttribute, ...] = ()  # of the losses that `force` overrides
+    losses: tuple[Loss, ...] = ()  # that `force` has accepted
 
     def describe(self, answer: ServiceAnswer) -> str:
         """Return the sentence that reports the step's outcome."""
@@ -185,7 +184,7 @@ class ControlServices(Struct, frozen=True, kw_only=True):
         steps = tuple(
             step
             if step.answer
-            else replace(step, acceptances=step.request.check_losses(context, status, force=self.force))
+            else replace(step, losses=step.request.check_losses(context, status, force=self.force))
             for step in steps
         )
         before = status if is_move or self.operation is Operation.RESTART else None
@@ -328,7 +327,7 @@ def _correct_owner(
 
 def _request_step(context: Context, step: Step) -> ServiceAnswer:
     began_ms = int(time() * 1000)
-    accept_losses(context, step.acceptances)
+    accept_losses(context.ask, step.losses)
     answer = step.answer or step.request.execute(context)
     if step.needs_primary and is_success(answer):
         answer = _await_election(context, step.service) or answer

@@ -8,13 +8,13 @@ from standfast.conf.instances import get_configured_name
 from standfast.conf.service_attributes import parse_dependency
 from standfast.conf.syntax.values import read_flag
 from standfast.errors import StandfastError
-from standfast.ids import ServiceName
+from standfast.ids import InstanceKind, ServiceName, get_instance_kind
 from standfast.operations.config.active import read_config
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.operations.operation import Context
-from standfast.operations.services.control import ControlPlan, ControlServices
-from standfast.operations.services.service_operation import STATUS_S_MAX
-from standfast.wire.control.protocol import GetStatus
+from standfast.operations.services.control import ControlPlan
+from standfast.operations.services.service_operation import STATUS_S_MAX, ServiceOperation
+from standfast.wire.control.protocol import GetStatus, Move
 from standfast.wire.control.why_not_elsewhere import AlternativeNodes, GetAlternativeNodes
 from standfast.wire.operations import Operation
 
@@ -69,10 +69,10 @@ def _advise_leader_move(
         chain.append(leader)
     if len(chain) == 1:
         return ""
-    plan = ControlServices(operation=Operation.RELOCATE, services=(chain[-1],), node=target).plan(context)
+    moves = _predict_move(context, chain[-1], target)
     if not any(
         move.service == service and move.target not in (None, move.source) and target in (None, move.target)
-        for move in plan.moves
+        for move in moves
     ):
         return ""
     words = shlex.join(filter(None, (shorten_service_name(chain[-1]), target)))
@@ -92,13 +92,18 @@ def _advise_making_room(
     ]
     for row in extract_status(context.ask(GetStatus(), timeout_s=STATUS_S_MAX)).services or ():
         if target and row.owner == target and {row.name, service} in pairs:
-            can_move = ControlServices(operation=Operation.RELOCATE, services=(row.name,)).plan(context).moves
+            can_move = _predict_move(context, row.name, None)
             other = shorten_service_name(row.name)
             return (
                 f"{shorten_service_name(service)} must be separate from {other}, which runs on {target}; "
                 f"first run: standfast service {'move' if can_move else 'disable'} {shlex.quote(other)}"
             )
     return ""
+
+
+def _predict_move(context: Context, service: ServiceName, target: str | None) -> tuple[Move, ...]:
+    operation = Operation.MIGRATE if get_instance_kind(service) is InstanceKind.VM else Operation.RELOCATE
+    return ServiceOperation(operation=operation, service=service, target=target).predict_moves(context)
 
 
 def _qualify_name(name: str) -> ServiceName:

@@ -158,7 +158,7 @@ class EndNodeMaintenance(Struct, frozen=True):
         if is_atomic:
             moves = _send_change(context, ChangeNodeMaintenance(nodename=node, is_on=False, plan=True))
         elif ends_standby:
-            moves = SetStandby(nodes=(node,), standby=False).plan(context).forecast.moves
+            moves = SetStandby(nodes=(node,), standby=False).predict(context).moves
         return NodeMaintenancePlan(
             node=node,
             services=tuple(services),

@@ -4,7 +4,14 @@ from functools import partial
 
 from msgspec import Struct
 
-from standfast.command_line.switchover_risks import index_checked_secondaries
+from standfast.alerting.problem_builder import shorten_service_name
+from standfast.command_line.predicted_losses import (
+    find_losses,
+    has_data_at_risk,
+    index_checked_secondaries,
+    list_forecast_losses,
+    require_force,
+)
 from standfast.conf.instances import get_configured_name, is_copy, make_primary_name
 from standfast.errors import UnreachableError
 from standfast.ids import ServiceName
@@ -13,11 +20,9 @@ from standfast.operations.daemon_client import (
     describe_unexpected_response,
     make_mismatch_error,
 )
-from standfast.operations.operation import Context
+from standfast.operations.operation import Context, make_loss_warner
 from standfast.operations.services.move_checks import describe_refusal, find_failing_starts
-from standfast.operations.services.switchover import check_switchovers
-from standfast.wire.accepted_loss import build_acceptance
-from standfast.wire.attributes import NodeAttribute
+from standfast.wire.accepted_loss import Loss, build_acceptance
 from standfast.wire.control.protocol import (
     Failure,
     Move,
@@ -88,31 +93,38 @@ class ServiceOperation(Struct, frozen=True, kw_only=True):
             text=describe_refusal(failing),
         )
 
-    def check_losses(self, context: Context, status: Status, *, force: bool) -> tuple[NodeAttribute, ...]:
-        """Like `check_switchovers`. A forced move also fills a role that no copy was fit to take."""
-        clone = get_configured_name(self.service)
-        if force and self.target and self.operation is Operation.RELOCATE and not is_copy(self.service):
-            rows = (row for row in status.services or () if row.name == make_primary_name(clone))
-            if any(row.waits_for == "successor" for row in rows):
-                return (build_acceptance(clone, self.target, status.time_s),)
-        return check_switchovers(context, status, self._plan_switchovers(context, status), force=force)
+    def check_losses(self, context: Context, status: Status, *, force: bool) -> tuple[Loss, ...]:
+        """Return the input of `accept_losses`. Without `force`, raise StandfastError if there is any."""
+        losses = self._find_losses(context, status, force=force)
+        require_force(losses, force=force, warn=make_loss_warner(context))
+        return losses
 
-    def _plan_switchovers(self, context: Context, status: Status) -> tuple[Move, ...]:
-        """Return the moves to test against replication checks. A rolling restart awaits those checks itself."""
-        clones = index_checked_secondaries(status)
-        is_rolling = self.service in clones and self.operation is Operation.RESTART and self.target is None
-        if not clones or is_rolling or self.operation not in _INTERRUPTIONS:
+    def _find_losses(self, context: Context, status: Status, *, force: bool) -> tuple[Loss, ...]:
+        """A forced move also fills a role that no copy was fit to take."""
+        clone = get_configured_name(self.service)
+        role = make_primary_name(clone)
+        if force and self.target and self.operation is Operation.RELOCATE and not is_copy(self.service):
+            rows = (row for row in status.services or () if row.name == role)
+            if any(row.waits_for == "successor" for row in rows):
+                text = (
+                    f"{shorten_service_name(clone)} may lose writes if its copy on {self.target} is promoted"
+                )
+                return (Loss(clone, text, (build_acceptance(clone, self.target, status.time_s),)),)
+        if self.operation not in _INTERRUPTIONS or not has_data_at_risk(status):
             return ()
-        forecast = self.plan(context)
-        if isinstance(forecast, Moves):
-            return forecast.moves
+        if (
+            self.operation is Operation.RESTART
+            and self.service in index_checked_secondaries(status)
+            and not self.target
+        ):
+            return list_forecast_losses(
+                self.predict_moves(context)
+            )  # a rolling restart awaits the checks itself
+        if isinstance(forecast := self.plan(context), Moves):
+            return find_losses(context.ask, status, forecast.moves)
         # Without a forecast, only a named successor can be tested.
-        role = make_primary_name(get_configured_name(self.service))
-        return (
-            (Move(service=role, source="", target=self.target),)
-            if self.operation is Operation.RELOCATE
-            else ()
-        )
+        is_move = self.operation is Operation.RELOCATE
+        return find_losses(context.ask, status, [Move(service=role, source="", target=self.target)] * is_move)
 
     def execute(self, context: Context, _plan: Moves | str = "") -> ServiceAnswer:
         """Request the operation and wait for its outcome. The cluster decides again. Raises UnreachableError."""

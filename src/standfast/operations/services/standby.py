@@ -5,6 +5,13 @@ from collections.abc import Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.command_line.predicted_losses import (
+    accept_losses,
+    describe_loss_refusal,
+    find_losses,
+    list_forecast_losses,
+    require_force,
+)
 from standfast.errors import StandfastError
 from standfast.ids import InstanceKind, ServiceName, get_instance_kind
 from standfast.linux.waiting import pause
@@ -14,7 +21,7 @@ from standfast.operations.daemon_client import (
     extract_status,
     fetch_service_status,
 )
-from standfast.operations.operation import Context
+from standfast.operations.operation import Context, make_loss_warner
 from standfast.operations.services.move_checks import (
     SERVING_S_MAX,
     await_serving,
@@ -22,9 +29,7 @@ from standfast.operations.services.move_checks import (
     find_failing_starts,
 )
 from standfast.operations.services.selection import is_progressing
-from standfast.operations.services.switchover import accept_losses, check_switchovers
 from standfast.text import match_node_name
-from standfast.wire.attributes import NodeAttribute
 from standfast.wire.control.objections import CALL_S_MAX, GetObjections, Objection, Objections
 from standfast.wire.control.protocol import (
     DrainNode,
@@ -50,7 +55,6 @@ class StandbyPlan(Struct, frozen=True):
     changed: bool
     nodes: tuple[str, ...]  # their full names
     status: Status | None = None  # when the plan was made
-    acceptances: tuple[NodeAttribute, ...] = ()  # of the losses that `force` overrides
 
 
 class StandbyResult(Struct, frozen=True):
@@ -73,14 +77,16 @@ class SetStandby(Struct, frozen=True, kw_only=True):
     force: bool = False  # proceed even if writes may be lost, or a start would fail
     serving_timeout_s: float = SERVING_S_MAX  # how long to await the moved services' endpoints; 0 not to
 
-    def plan(self, context: Context) -> StandbyPlan:
+    def predict(self, context: Context) -> Moves:
         """Return the moves, and the reasons why the nodes must stay up. Raises StandfastError."""
         forecast = self._send(context, is_plan=True)
-        if self.standby:
-            objections = (
-                objection for node in self.nodes for objection in fetch_shutdown_blockers(context.ask, node)
-            )
-            forecast = replace(forecast, objections=tuple(objections))
+        nodes = self.nodes if self.standby else ()
+        objections = (objection for node in nodes for objection in fetch_shutdown_blockers(context.ask, node))
+        return replace(forecast, objections=tuple(objections))
+
+    def plan(self, context: Context) -> StandbyPlan:
+        """Return the prediction, unless it has a loss that `force` does not accept. Raises StandfastError."""
+        forecast = self.predict(context)
         status = extract_status(context.ask(GetStatus(), timeout_s=ANSWER_S_MAX))
         drained = {node.name: node.drained for node in status.nodes}
         names = tuple(match_node_name(node, list(drained)) or node for node in self.nodes)
@@ -89,9 +95,16 @@ class SetStandby(Struct, frozen=True, kw_only=True):
                 "a node runs an earlier release, which cannot store a reason; see: standfast cluster version"
             )
             raise StandfastError(text, code="upgrade-needed")
-        acceptances = check_switchovers(
-            context, status, forecast.moves if self.standby else (), force=self.force
-        )
+        # A copy that is still to start cannot be checked. The cluster awaits its check before it promotes it.
+        moves = forecast.moves
+        losses = find_losses(context.ask, status, moves) if self.standby else list_forecast_losses(moves)
+        forecast = replace(forecast, losses=() if forecast.refusal else losses)
+        if (
+            context.is_dry_run and forecast.losses and not self.force
+        ):  # a rolling reboot reads the moves anyway
+            forecast = replace(forecast, refusal=describe_loss_refusal(losses))
+        else:
+            require_force(forecast.losses, force=self.force, warn=make_loss_warner(context))
         for peer in () if self.standby else _list_spared_peers(status, names):
             context.reporter.warn(
                 f"{peer} is lost, and may be fenced once this standby ends; its services then fail over"
@@ -104,7 +117,6 @@ class SetStandby(Struct, frozen=True, kw_only=True):
             is_new_reason or any(drained.get(name) != self.standby for name in names),
             names,
             status,
-            acceptances,
         )
         if context.is_dry_run and not forecast.refusal and (refusal := self._check_starts(context, plan)):
             return replace(plan, forecast=replace(forecast, refusal=refusal))
@@ -115,7 +127,7 @@ class SetStandby(Struct, frozen=True, kw_only=True):
         try:
             if refusal := self._check_starts(context, plan):
                 return StandbyResult(is_complete=False, error=refusal)
-            accept_losses(context, plan.acceptances)
+            accept_losses(context.ask, plan.forecast.losses)
             started = self._send(context, is_plan=False)
         except StandfastError as error:
             return StandbyResult(is_complete=False, error=str(error))

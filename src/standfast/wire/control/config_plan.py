@@ -2,6 +2,7 @@
 
 from msgspec import Struct
 
+from standfast.wire.accepted_loss import Loss
 from standfast.wire.control.check_trial import CheckResult, describe_check_results
 
 ROLLING_ORDER = "one copy at a time"  # the `order` of a copy that changes only while the others run
@@ -35,6 +36,7 @@ class ServicePlan(Struct, frozen=True, kw_only=True):
     waits_for: tuple[str, ...] = ()
     order: str = ""  # how a rolling change or a dependency orders this action
     renamed_to: str = ""  # after a stop, the name under which the service starts again
+    loss: str = ""  # the data that a primary would lose
 
 
 class Dependent(Struct, frozen=True):
@@ -98,6 +100,7 @@ class Plan(Struct, frozen=True, tag="plan", kw_only=True):
     overtaken: bool | None = None
     obstacles: tuple[StartObstacle, ...] = ()
     checks: tuple[CheckResult, ...] = ()
+    losses: tuple[Loss, ...] = ()  # added by the command: why the change needs --force
 
     def describe_checks(self) -> list[str]:
         """Return lines that say where each new or changed health check passes and fails."""

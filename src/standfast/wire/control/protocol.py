@@ -10,6 +10,7 @@ from msgspec import Struct, json
 
 from standfast.decoding import from_json
 from standfast.ids import InstanceKind, NodeId, ServiceName, get_instance_kind
+from standfast.wire.accepted_loss import Loss
 from standfast.wire.attributes import AttributeCall, CommandOutput, NodeAttribute
 from standfast.wire.control.capacity import CapacityUsage
 from standfast.wire.control.config import ConfigAnswer, ConfigCall, GetConfig
@@ -447,6 +448,7 @@ class Moves(Struct, frozen=True, tag="moves"):
     moves: tuple[Move, ...]
     refusal: str = ""
     objections: tuple[Objection, ...] = ()  # added by `standfast drain`: why the node must stay up
+    losses: tuple[Loss, ...] = ()  # likewise: why the standby needs --force
 
 
 class SkippedService(Struct, frozen=True):

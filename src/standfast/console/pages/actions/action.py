@@ -11,7 +11,7 @@ from standfast.command_line.table import get_primary_name
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.wire.control.protocol import Status
 from standfast.wire.management.ricci import Right
-from standfast.wire.protocol_versions import PRIMARY_NAMES_SINCE, REPLICATION_CHECK_SINCE
+from standfast.wire.protocol_versions import PRIMARY_NAMES_SINCE, REPLICATION_CHECK_SINCE, SAFE_DEFAULTS_SINCE
 from standfast.wire.remedy_names import PRIMARY_COMMANDS
 
 ANYWHERE = ""  # a command that any member can run
@@ -19,7 +19,14 @@ _JSON_PLANS = (
     "clusvcadm ",
     *(f"standfast {word} " for word in ("service", "move", "drain", "undrain", "config")),
 )
-_FORCIBLE_KEYS = ("move", "restart", "stop", "reload", "ban", "drain")
+# By action: the protocol version of the release that gave its command the option --force.
+_FORCIBLE_SINCE = {
+    **dict.fromkeys(("move", "restart", "stop", "reload", "ban", "drain"), REPLICATION_CHECK_SINCE),
+    **dict.fromkeys(
+        ("unban", "remove-ban", "undrain", "shutdown", "reboot", "rollback", "test", "clone", "unclone"),
+        SAFE_DEFAULTS_SINCE,
+    ),
+}
 
 Values = Mapping[str, str]
 """What the user has entered in an action's fields, by field name."""
@@ -87,16 +94,16 @@ def build_forced_action(cluster: ClusterPicture, action: Action) -> Action | Non
     """Return the action with --force, or None if its command lacks that option on some member."""
     arguments = (*action.arguments, "--force")
     if not (
-        action.key in _FORCIBLE_KEYS
-        and supports_protocol(cluster, REPLICATION_CHECK_SINCE)
+        action.key in _FORCIBLE_SINCE
+        and supports_protocol(cluster, _FORCIBLE_SINCE[action.key])
         and get_required_permission(arguments)
     ):
         return None
     return replace(
         action,
         arguments=arguments,
-        forecast=action.forecast and (*action.forecast, "--force"),
-        acknowledgement="I accept that writes may be lost, or that a service may not start again",
+        forecast=action.forecast and (*(word for word in action.forecast if word != "--force"), "--force"),
+        acknowledgement="I accept that data may be lost, or that a service may not start again",
         is_grave=True,
     )
 

@@ -3,8 +3,10 @@
 import asyncio
 from collections.abc import Mapping, Sequence
 
+from msgspec.structs import replace
 from starlette.responses import Response
 
+from standfast.command_line.predicted_losses import describe_loss_refusal
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.http_errors import ConflictError, NotFoundError, RequestError
 from standfast.console.pages.actions import bulk_actions
@@ -42,6 +44,8 @@ async def show_confirmation(visit: RequestContext) -> Response:
     if is_previewed:
         _validate_fields(action, values)
     found = await _predict_effects(visit, action) if is_previewed and action.preview else None
+    if found and found.losses and not found.refusal and "--force" not in action.arguments:
+        found = replace(found, refusal=describe_loss_refusal(found.losses))  # only its preview was forced
     refusal = found.refusal if found else ""
     can_force = "--force" in refusal and build_forced_action(get_requested_cluster(visit), action) is not None
     is_rejected = action.has_form and refusal and not can_force

@@ -14,6 +14,7 @@ from standfast.conf.instances import get_configured_name, get_copy_node, is_copy
 from standfast.console.pages.badges import Badge, label_services_in
 from standfast.decoding import UnreadableError, from_json
 from standfast.ids import ServiceName
+from standfast.wire.accepted_loss import Loss
 from standfast.wire.control.config_plan import ROLLING_ORDER, Plan, ServicePlan
 from standfast.wire.control.forecast import FailureForecast, Forecasts, ServiceForecast
 from standfast.wire.control.protocol import Move, Moves, Status
@@ -81,6 +82,7 @@ class PredictedEffects(Struct, frozen=True, kw_only=True):
     refusal: str = ""
     unknown: str = ""
     text: str = ""  # the plan as the command prints it, if it has no JSON form
+    losses: tuple[Loss, ...] = ()  # for which the action needs a force
     skipped: tuple[StepOutcome, ...] = ()  # the services of a bulk action that the cluster would refuse
 
 
@@ -122,7 +124,7 @@ def parse_dry_run_output(output: str, errors: str) -> PredictedEffects:
 def build_plan_effects(answer: Moves | Forecasts | Plan) -> PredictedEffects:
     """Return what a plan means for services."""
     match answer:
-        case Moves(moves=moves, refusal=refusal, objections=objections):
+        case Moves(moves=moves, refusal=refusal, objections=objections, losses=losses):
             notes = tuple(objection.describe("this node") for objection in objections)
             return PredictedEffects(
                 effects=tuple(
@@ -131,6 +133,7 @@ def build_plan_effects(answer: Moves | Forecasts | Plan) -> PredictedEffects:
                 ),
                 notes=notes,
                 refusal=refusal,
+                losses=losses,
             )
         case Forecasts(failures=failures, unrest=unrest):
             return PredictedEffects(
@@ -145,6 +148,7 @@ def build_plan_effects(answer: Moves | Forecasts | Plan) -> PredictedEffects:
                 effects=tuple(map(_describe_service_plan, answer.services)),
                 notes=(*(plan.describe() for plan in answer.decisions), *answer.needs),
                 refusal="; ".join(answer.refusals),
+                losses=answer.losses,
             )
 
 

@@ -86,6 +86,9 @@ async def activate_draft(visit: RequestContext) -> Response:
     if not reviewed.is_approved(approval or "", plan):
         visit.audit_outcome = "config-changed"
         return await _render_review(visit, draft, review, is_outdated=True)
+    if plan.losses and fields.get("force") != "yes":
+        visit.audit_outcome = "loss-predicted"
+        return await _render_review(visit, draft, review, is_outdated=True)
     visit.audit_action = (
         f"activate version {plan.new} of cluster.conf{f' ({draft.comment})' if comment else ''}"
     )
@@ -113,6 +116,7 @@ async def activate_draft(visit: RequestContext) -> Response:
         draft_text=draft.text,
         plan_again=plan_again,
         moves=review.moves.items(),
+        force=bool(plan.losses),
     )
     return visit.redirect(editor_url(visit, f"configuration/result/{task.id}"))
 

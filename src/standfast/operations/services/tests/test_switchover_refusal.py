@@ -7,7 +7,6 @@ from standfast.errors import StandfastError
 from standfast.operations.operation import Context
 from standfast.operations.services.attributes import ChangeAttribute
 from standfast.operations.services.bans import ClearBans
-from standfast.operations.services.switchover import check_switchovers
 from standfast.wire.control.objections import GetObjections, Objection, Objections
 from standfast.wire.control.protocol import GetStatus, Move, Moves
 
