@@ -49,6 +49,7 @@ def _build_problem(row: ServiceStatus, endpoint: EndpointStatus, advice: str) ->
         text=f"{service}: {state}: {cause}; {advice}",
         about=topic,
         cause=cause,
+        public_cause=endpoint.public_cause,
         node=row.owner or "",
         since_s=row.down_since_s if endpoint.is_outage else 0,
     )

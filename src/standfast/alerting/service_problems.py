@@ -41,6 +41,7 @@ from standfast.wire.health import (
 )
 from standfast.wire.node_maintenance import index_maintained_services
 from standfast.wire.replica_agent import ReplicaState
+from standfast.wire.withheld import get_public_text
 
 FENCING_LIMIT = "fencing limit"  # `about` of the notice that a service may cause no further fencing
 
@@ -111,7 +112,11 @@ def find_service_problems(status: Status) -> ServiceProblems:
         if replica.service in own and (loss := describe_data_loss(replica)):
             text = f"{replica.service}: {loss.text}"
             own[replica.service] = replace(
-                own[replica.service], text=text, cause=loss.problem, advice=loss.remedy
+                own[replica.service],
+                text=text,
+                cause=loss.problem,
+                public_cause=loss.problem,
+                advice=loss.remedy,
             )
     _defer_cleanups(status, own)
     _attribute_to_dependencies(status, own, waiting, found)
@@ -146,6 +151,7 @@ def build_unstable_service_problem(service: str, failures: int, cause: Cause, te
         subjects=(service,),
         state=f"failed {failures} times{cause.node and f', most recently on {cause.node}'}",
         cause=cause.text,
+        public_cause=get_public_text(cause),
         action=cause.action,
         node=cause.node,
         remedy=Remedy(RemedyOperation.CLEANUP.value, (service,)),
@@ -294,6 +300,7 @@ def _build_problem(row: ServiceStatus, kind: ProblemKind, predicate: str, state:
         subjects=(name,),
         state=state or predicate.removeprefix("is "),
         cause=cause.text,
+        public_cause=get_public_text(cause),
         action=cause.action,
         node=cause.node,
         since_s=row.down_since_s or row.transition_s,

@@ -4,6 +4,7 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import BinaryIO
 
 _SELINUX_LABEL = "security.selinux"
 
@@ -16,6 +17,11 @@ def open_descriptor(path: Path | str, flags: int, mode: int = 0o600) -> Iterator
         yield descriptor
     finally:
         os.close(descriptor)
+
+
+def open_for_appending(path: Path) -> BinaryIO:
+    """Open a file to append to it. A new one is readable only by its owner. Raises OSError."""
+    return os.fdopen(os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, 0o600), "ab")
 
 
 def replace_file(path: Path, data: bytes, *, mode: int = 0o600, sync: bool = False) -> None:

@@ -18,6 +18,7 @@ from standfast.alerting.webhook_formats import make_test_notification
 from standfast.command_line.declaration import Command, Invocation, Option
 from standfast.command_line.dispatch import run_program
 from standfast.conf.messaging import PORT_DEFAULT
+from standfast.disclosure.public_events import make_event_public
 from standfast.errors import ConfError
 from standfast.linux.process_table import read_start_time
 from standfast.linux.tcp_ports import CONNECT_S_MAX
@@ -29,6 +30,7 @@ from standfast.operations.daemon_client import DaemonRequestSender, make_daemon_
 from standfast.operations.ledger_summary_cache import LedgerSummaryCache
 from standfast.operations.status_incidents import IncidentReader
 from standfast.this_machine.node_settings import find_node_name
+from standfast.wire.ledger import LedgerLine
 from standfast.wire.management.ricci import Daemon
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
@@ -85,7 +87,7 @@ class NodePoller:
         self._ask = ask
         self._peers = peers
         self._planned_stop = paths_under(prefix).planned_stop
-        self._ledger = LedgerSummaryCache(prefix, EVENTS_BACK_MS, list_occurrences)
+        self._ledger = LedgerSummaryCache(prefix, EVENTS_BACK_MS, _list_public_occurrences)
         self._incidents = IncidentReader(prefix)
         self._booting_until_s = booting_until_s
 
@@ -106,6 +108,10 @@ class NodePoller:
             is_booting=is_booting,
         )
         return look, self._ledger.get_summary(now_ms()) or ()
+
+
+def _list_public_occurrences(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Occurrence, ...]:
+    return list_occurrences([make_event_public(line) for line in lines], since_ms)
 
 
 def _accepts_connections(address: tuple[str, int]) -> bool:

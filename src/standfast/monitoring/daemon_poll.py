@@ -1,4 +1,7 @@
-"""Polls the local daemon without special privileges. A dead or hung daemon is a result, not an error."""
+"""Polls the local daemon without special privileges. A dead or hung daemon is a result, not an error.
+
+The results go to monitoring systems and alert receivers, so they are reduced to their public form even for root.
+"""
 
 import time
 from contextlib import suppress
@@ -6,6 +9,9 @@ from typing import TypeVar
 
 from msgspec import Struct
 
+from standfast.alerting.status_problems import assess_status
+from standfast.disclosure.public_answers import make_answer_public
+from standfast.disclosure.public_status import make_status_public
 from standfast.errors import UnreachableError
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.wire.control.daemon import DaemonReport, GetDaemon
@@ -51,16 +57,18 @@ def poll_daemon(ask: DaemonRequestSender, *, sends_alerts: bool = False) -> Poll
     def more(call: Call, kind: type[T]) -> T | None:
         with suppress(UnreachableError):
             answer = ask(call, timeout_s=began_s + LOOK_S_MAX - time.monotonic())
+            answer = make_answer_public(answer)
             return answer if isinstance(answer, kind) else None
         return None
 
+    fencing = more(GetFencing(), FenceReport)
     return PollResult(
         daemon=Daemon.RUNNING,
         took_s=took_s,
-        status=status,
+        status=make_status_public(assess_status(status, fencing)),
         monitoring=more(GetMonitoring(sends_alerts), Monitoring),
         report=more(GetDaemon(), DaemonReport),
-        fencing=more(GetFencing(), FenceReport),
+        fencing=fencing,
     )
 
 

@@ -3,6 +3,7 @@
 from enum import StrEnum
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 
 class CheckOutcome(StrEnum):
@@ -116,6 +117,12 @@ class EndpointStatus(Struct, frozen=True, kw_only=True):
         if errors and self.isolated_node:
             errors.append(f"and {self.isolated_node} does not reach its default router")
         return ", ".join(errors)
+
+    @property
+    def public_cause(self) -> str:
+        """Like `cause`, with the outcome of each check in place of its error."""
+        checks = tuple(replace(check, text=check.text and check.outcome) for check in self.checks)
+        return replace(self, checks=checks).cause
 
     @property
     def isolated_node(self) -> str:

@@ -148,6 +148,7 @@ class Cause(Struct, frozen=True, kw_only=True, omit_defaults=True):
     resource_type: str = ""
     resource: str = ""
     is_unproven: bool = False  # a follower has failed that has never started with its definition
+    public_text: str = ""  # `text` for every local user, without a program's output; "" if there is none
 
 
 class AgentFailure(Struct, frozen=True, kw_only=True):
@@ -157,19 +158,25 @@ class AgentFailure(Struct, frozen=True, kw_only=True):
     action: str
     resource_type: str
     resource: str
-    result: str  # such as "returned 1 (generic error)"
+    result: str  # such as "returned 1 (generic error)", and how the resource's process ended
     agent_message: str  # and what the node has added, such as how a process ended; may be ""
 
     def to_cause(self, node: str) -> Cause:
         """Return this failure on `node` as a cause, with the agent's message or else the result of the call."""
         return Cause(
             kind=CauseKind.FAILURE.value,
-            text=self.agent_message or f"{self.action} of the {self.resource_type} resource {self.result}",
+            text=self.agent_message or self.public_text,
             node=node,
             action=self.action,
             resource_type=self.resource_type,
             resource=self.resource,
+            public_text=self.public_text,
         )
+
+    @property
+    def public_text(self) -> str:
+        """The failed call and its result, without the agent's message."""
+        return f"{self.action} of the {self.resource_type} resource {self.result}"
 
 
 class FencingPhase(StrEnum):
@@ -312,6 +319,7 @@ class Problem(Struct, frozen=True, kw_only=True):
     subjects: tuple[str, ...] = ()  # the full names of the services or nodes that have the problem
     state: str = ""  # such as "stop failed on vapp2"
     cause: str = ""  # such as "target is busy"
+    public_cause: str = ""  # replaces `cause` for those who may not read a program's output
     action: str = ""  # the agent's action whose failure is the cause, such as "stop"
     node: str = ""  # where it happened
     since_s: int = 0  # Unix time; 0 if unknown

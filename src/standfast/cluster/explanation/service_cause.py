@@ -19,6 +19,7 @@ from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.wire.health import AgentFailure, Cause, CauseKind
 from standfast.wire.protocol_versions import AGENT_FAILURE_SINCE
 from standfast.wire.reasons import Reason, ReasonCode
+from standfast.wire.withheld import make_reason_public
 
 _PLANNED_GOALS = frozenset({Goal.FAILBACK, Goal.RECONFIGURE, Goal.REMOVE})
 _FAILED_ACTIONS = {
@@ -76,7 +77,7 @@ def find_service_cause(
     if is_vacant and (wait := _find_shortage(record, state, context) or _find_wait(record, state, context)):
         return wait
     if is_vacant and because == str(record.because) and _is_first_start_due(record, state, context):
-        return Cause(kind=CauseKind.PROBE.value, text="its probes have just finished")
+        return _build_cause(CauseKind.PROBE, "its probes have just finished")
     nodeid = (
         record.last_owner if record.owner is None or record.state is ServiceState.STARTING else record.owner
     )
@@ -88,7 +89,20 @@ def find_service_cause(
     if record.down_since_s and record.state is ServiceState.STARTING and record.owner in record.failed_on:
         return _find_last_failure(record, state)
     # The explanation begins with how the service came to stop, and ends with the present obstacle.
-    return Cause(kind=CauseKind.OTHER.value, text=because.removeprefix(f"{record.because}; "))
+    text = because.removeprefix(f"{record.because}; ")
+    obstacle = find_promotion_obstacle(record, context) if is_vacant and is_primary(record.name) else None
+    reason = obstacle or record.because
+    return (
+        _build_cause(CauseKind.OTHER, reason)
+        if text == str(reason)
+        else Cause(kind=CauseKind.OTHER.value, text=text)
+    )
+
+
+def _build_cause(kind: CauseKind, reason: Reason | str, node: str = "") -> Cause:
+    """Return the cause for a reason, or for a text that quotes no program."""
+    public = reason if isinstance(reason, str) else make_reason_public(reason)
+    return Cause(kind=kind.value, text=str(reason), node=node, public_text=str(public))
 
 
 def _find_shortage(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> Cause | None:
@@ -108,9 +122,7 @@ def _find_last_failure(record: ServiceRecord, state: ClusterState) -> Cause:
             return convert_reason_to_cause(
                 last.text, state.name_of(last.nodeid), last.agent_failure, state.protocol
             )
-    return Cause(
-        kind=CauseKind.FAILURE.value, text="it has been started again, but is not yet known to serve"
-    )
+    return _build_cause(CauseKind.FAILURE, "it has been started again, but is not yet known to serve")
 
 
 def convert_reason_to_cause(reason: Reason, node: str, failure: AgentFailure | None, protocol: int) -> Cause:
@@ -128,7 +140,7 @@ def convert_reason_to_cause(reason: Reason, node: str, failure: AgentFailure | N
         if action := _FAILED_ACTIONS.get(inner.code):
             return Cause(kind=CauseKind.FAILURE.value, text=text, node=node, action=action)
         inner = inner.arguments.get("reason")
-    return Cause(kind=CauseKind.OTHER.value, text=str(reason))
+    return _build_cause(CauseKind.OTHER, reason)
 
 
 def find_preferred_node(record: ServiceRecord, context: SchedulerContext) -> str:
@@ -167,9 +179,9 @@ def _find_wait(record: ServiceRecord, state: ClusterState, context: SchedulerCon
     service = context.placement.services.get(record.name)
     conditions = StartConditions(record, service, context)
     if record.intent is None and conditions.is_held_by(Hold.PROBE):
-        text = str(explain_blocked_start(record, context.placement.names, context.reachable))
+        reason = explain_blocked_start(record, context.placement.names, context.reachable)
         slow = next((state.name_of(nodeid) for nodeid, _ in record.delays), "")
-        return Cause(kind=CauseKind.PROBE.value, text=text, node=slow)
+        return _build_cause(CauseKind.PROBE, reason, slow)
     if service is None or not conditions.is_held_by(Hold.DEPENDENCY):
         return None
     dependency = find_unmet_dependency(service, context.placement)

@@ -17,6 +17,7 @@ from standfast.console.work.alert_routing import AlertRouter, Claim, find_served
 from standfast.console.work.event_watch import EventPoller
 from standfast.console.work.hooks import WebhookManager
 from standfast.console.work.mail import EmailNotifier
+from standfast.disclosure.public_status import make_problem_public
 from standfast.wire.health import Severity
 
 LOOK_S = 5.0
@@ -74,7 +75,7 @@ class AlertNotifier:
     async def notify(self) -> None:
         """Send the notifications that are due."""
         before, now_ms = self._known, self._clock_ms()
-        clusters = {cluster.id: cluster for cluster in self._look()}
+        clusters = {cluster.id: _make_problems_public(cluster) for cluster in self._look()}
         # A problem is not resolved just because its cluster was removed or has stopped reporting it.
         # One that was never sent expires, or its time before a planned stop would count after the next start.
         kept = {
@@ -123,6 +124,15 @@ class AlertNotifier:
             old = before.get(key)
             if alert.is_told and (old is None or not old.is_told or old.reported != alert.reported):
                 self._told.put(key, SentAlert(alert))
+
+
+def _make_problems_public(cluster: ClusterPicture) -> ClusterPicture:
+    """Return a cluster without the private texts of the problems that its nodes report. Receivers may not read those."""
+    reported = {problem.key for problem in (cluster.status and cluster.status.problems) or ()}
+    problems = (
+        make_problem_public(problem) if problem.key in reported else problem for problem in cluster.problems
+    )
+    return replace(cluster, problems=tuple(problems))
 
 
 def _is_observable(key: str, cluster: ClusterPicture) -> bool:

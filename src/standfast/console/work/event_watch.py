@@ -149,6 +149,9 @@ def _list_occurrences(report: Report, cluster_id: str) -> Iterator[Occurrence]:
         restarts = {
             outage.root_id for outage in unplanned if outage.is_failure and outage.target == outage.source
         } - {""}
+        absent = {absence.node for absence in incident.absences} | {
+            fencing.node for fencing in incident.fencings
+        }
         has_lost_node = any(not absence.is_planned for absence in incident.absences)
         if not incident.fencings and not any(
             (outage.is_failure or has_lost_node) and outage.target != outage.source for outage in unplanned
@@ -156,13 +159,15 @@ def _list_occurrences(report: Report, cluster_id: str) -> Iterator[Occurrence]:
             continue
         for outage in (outage for outage in unplanned if outage.root_id not in restarts):
             node = outage.target if latest_ms[outage.service] == outage.from_ms else ""
+            origin = outage.origin or incident.origin
             yield Occurrence(
                 key=f"{cluster_id}\n{outage.service}\n{outage.recovered_ms}",
                 incident=number,
                 subject=outage.service,
-                origin=outage.origin or incident.origin,
+                origin=origin,
                 from_ms=outage.from_ms,
                 until_ms=outage.recovered_ms,
                 text=describe_outage(outage.service, f"{outage.ms / 1000:.1f} s", node),
-                cause=outage.why,
+                # Any other cause may quote a program, which receivers may not read.
+                cause=outage.why if origin in absent else f"{origin} failed",
             )

@@ -150,7 +150,7 @@ def _describe_failure(answer: Answer) -> str:
             return answer.error
         case StorageFacts():
             return "; ".join(answer.problems)
-        case UpdateRejected():  # its findings can quote the file, and every user may read the event log
+        case UpdateRejected():  # its findings can quote the file
             return f"the configuration was rejected ({answer.reason})"
         case Fenced() if answer.result != "success":
             return "the fence agent failed" if answer.result == "failed" else "no device is configured"

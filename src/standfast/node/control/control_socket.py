@@ -13,10 +13,12 @@ from pathlib import Path
 from typing import Protocol
 
 from standfast.decoding import UnreadableError
+from standfast.disclosure.public_answers import make_answer_public
 from standfast.errors import RefusedError
 from standfast.node.control import peer_credentials
 from standfast.node.control.call_gate import Caller, CallGate
 from standfast.node.control.caller_identity import identify_caller, watch_caller
+from standfast.node.control.defect_answers import compute_answer
 from standfast.node.descriptor_reserve import DescriptorReserve
 from standfast.node.files.log import FailureStreak
 from standfast.node.listener import BackoffListener
@@ -177,7 +179,7 @@ class ClientConnection(asyncio.Protocol):
 
     @property
     def is_operator(self) -> bool:
-        """Whether the user may operate services, and so is not subject to the limits for other users."""
+        """Whether the user may operate services and read the configuration. Other users have lower limits."""
         return self.caller.level >= peer_credentials.AccessLevel.SERVICES
 
     @property
@@ -251,7 +253,7 @@ class ClientConnection(asyncio.Protocol):
     def push(self, answer: control.Answer) -> None:
         """Send one answer of the stream. The caller must limit the unsent data."""
         if self._transport is not None and not self._transport.is_closing():
-            self._transport.write(control.encode_answer(answer))
+            self._transport.write(self._encode(answer))
 
     def end_stream(self) -> None:
         """Return to ordinary calls and answers."""
@@ -268,7 +270,7 @@ class ClientConnection(asyncio.Protocol):
         """Send an answer; the next call is read after one that is not Progress."""
         if self._transport is None:
             return
-        line = control.encode_answer(answer)
+        line = self._encode(answer)
         if len(line) > control.LINE_BYTES_MAX:
             text = f"the response exceeds the limit of {control.LINE_BYTES_MAX} bytes"
             line = control.encode_answer(
@@ -282,6 +284,12 @@ class ClientConnection(asyncio.Protocol):
             self._restart_idle_timer()
             self._loop.call_soon(self._process_buffer)
         self._server.enforce_buffer_limit(self)
+
+    def _encode(self, answer: control.Answer) -> bytes:
+        """Encode an answer for this client. Only those who may read the configuration get its private texts."""
+        if not self.is_operator:
+            answer = compute_answer(make_answer_public, answer)
+        return control.encode_answer(answer)
 
     def evict(self) -> None:
         """Disconnect the client to free memory, with an error message if one can be sent."""

@@ -1,4 +1,4 @@
-"""Saves the latest status in a file, so that clustat can show it and its age while the daemon hangs."""
+"""Saves the public form of the latest status in a file, so that clustat can show it and its age while the daemon hangs."""
 
 import asyncio
 import logging
@@ -7,6 +7,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from standfast.disclosure.public_status import make_status_public
 from standfast.linux.file_replacement import remove_file, replace_file
 from standfast.node.event_loop_yielding import compute_aligned_delay_s
 from standfast.services.defects import DefectBoundary
@@ -50,7 +51,7 @@ class LastStatusFile:
             if comparable == self._written:
                 self._path.touch()
             else:
-                replace_file(self._path, encode_answer(status), mode=0o644)
+                replace_file(self._path, encode_answer(make_status_public(status)), mode=0o644)
         except OSError as failure:
             if not self._is_failing:
                 fields = {"file": str(self._path), "reason": failure.strerror}

@@ -14,7 +14,7 @@ from standfast.decoding import UnreadableError, from_json
 from standfast.fencing.device_checks import compute_step_digest
 from standfast.fencing.record import Fencing
 from standfast.ids import NodeId
-from standfast.linux.file_replacement import replace_file
+from standfast.linux.file_replacement import open_for_appending, replace_file
 from standfast.linux.files import read_file_tail
 from standfast.node.files.log_queue import FILE_QUEUE
 from standfast.wire.control.fencing import FenceRecord
@@ -89,9 +89,9 @@ class FenceLog:
     def _write(self, data: bytes, *, is_compacted: bool) -> None:
         try:
             if is_compacted:
-                replace_file(self._path, data, mode=0o644, sync=True)
+                replace_file(self._path, data, sync=True)
             else:
-                with self._path.open("ab") as file:
+                with open_for_appending(self._path) as file:
                     file.write(data)
         except OSError as failure:
             logger.warning(

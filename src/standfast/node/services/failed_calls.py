@@ -33,12 +33,13 @@ def build_failed_outcome(
         and code <= NOT_RUNNING
     ):
         line = describe_monitor_result(call.agent, call.name, describe_exit_code(code))
+    result = describe_result(call.agent, failure.exit_code, call.timeout_s if answer.timed_out else None)
     fields = AgentFailure(
         text=text,
         action=call.operation.value,
         resource_type=call.agent,
         resource=call.name,
-        result=describe_result(call.agent, failure.exit_code, call.timeout_s if answer.timed_out else None),
+        result=result if returncode is None else f"{result}, and its process {describe_exit(returncode)}",
         agent_message=line.removeprefix(f"{call.agent}:{call.name}: "),
     )
     return Outcome(ok=False, text=text, call=fields)
