@@ -82,6 +82,9 @@ class FindingKind(StrEnum):
     INVALID_CONFIG = "invalid-config"  # the server rejects its files, so a reload would fail too
     VALIDATION = "validation"  # from the last requested validate-all, so it may be outdated
     DUPLICATE = "duplicate"  # the resource runs here although another node owns it; a start would adopt it
+    POSSIBLE_DUPLICATE = (
+        "possible-duplicate"  # one that must not be stopped; the daemon reports it as DUPLICATE
+    )
     AUTOSTART = "autostart"  # the machine starts the resource at boot; reported only for a plan
 
 
@@ -98,12 +101,18 @@ class ReadinessFinding(Struct, frozen=True, kw_only=True, omit_defaults=True):
     kind: str = ""  # a value of `FindingKind`, or ""
 
     @property
-    def rank(self) -> tuple[bool, bool, bool, bool]:
+    def is_duplicate(self) -> bool:
+        """Whether the resource runs here too. If the finding is READY, only an unverified status check says so."""
+        return self.kind in (FindingKind.DUPLICATE, FindingKind.POSSIBLE_DUPLICATE)
+
+    @property
+    def rank(self) -> tuple[bool, bool, bool, bool, bool]:
         """The sort key that puts the most serious finding first."""
         return (
             self.readiness is not Readiness.NOT_READY,
+            self.readiness is Readiness.READY,
             self.kind == FindingKind.AUTOSTART,
-            self.kind != FindingKind.DUPLICATE,
+            not self.is_duplicate,
             self.kind in ("", FindingKind.VALIDATION),
         )
 

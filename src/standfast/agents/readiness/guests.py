@@ -36,6 +36,13 @@ def check_container(check: Inspection) -> None:
         check.report_unknown("the image cannot be checked without starting Docker")
     elif "--rootfs" not in words:
         _require_image(check, engine, check.get("image"), may_pull=("--pull", "never") not in options)
+    if check.is_running_elsewhere and not is_inactive:
+        name, running = (
+            check.get("name"),
+            check.batch.look_up(run_query, (engine, "ps", "--format", "{{.Names}}")),
+        )
+        if name in running.stdout.split():
+            check.report_duplicate(f'the container "{name}"', f"{engine} stop {shlex.quote(name)}")
     for option, value in options:
         source, colon, _ = value.partition(":")
         if option in {"-v", "--volume"} and colon and source.startswith("/") and engine == "podman":

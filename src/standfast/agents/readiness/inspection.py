@@ -158,9 +158,13 @@ class Inspection:
         self._add_finding(Readiness.NOT_READY, cause, remedy, FindingKind.INVALID_CONFIG)
 
     def report_duplicate(self, subject: str, stop_command: str) -> None:
-        """Record that a unit or guest runs on this node while another node owns its service."""
+        """Record that the resource runs on this node while another node owns its service. The daemon may stop it."""
         cause = f"{subject} was started outside the cluster"
         self._add_finding(Readiness.NOT_READY, cause, f"run: {stop_command}", FindingKind.DUPLICATE)
+
+    def report_possible_duplicate(self, cause: str, remedy: str) -> None:
+        """Record a second instance that the daemon must not stop, because it may be the machine's own."""
+        self._add_finding(Readiness.NOT_READY, cause, remedy, FindingKind.POSSIBLE_DUPLICATE)
 
     def report_autostart(self, subject: str, disable_command: str) -> None:
         """Record that this machine starts a unit at boot, wherever its service runs."""

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from standfast.agents.contract import OperationError, is_false_value
 from standfast.agents.network.interfaces import (
+    Interface,
     VirtualIpConfig,
     choose_interface,
     find_vip_assignments,
@@ -27,6 +28,7 @@ from standfast.conf.syntax.values import parse_zone
 from standfast.linux import process_table
 from standfast.resources.real_servers import parse_servers
 from standfast.resources.value_rules import check_command
+from standfast.this_machine.own_configuration import is_primary_address
 from standfast.wire.paths import paths_under
 from standfast.wire.readiness import Listener, ServiceToCheck
 
@@ -49,6 +51,8 @@ def check_virtual_ip(check: Inspection) -> None:
         monitors_link=not is_false_value(check.get("monitor_link")),
     )
     known = check.batch.look_up(interfaces)
+    if check.is_running_elsewhere:
+        _report_assigned_address(check, known, wanted)
     try:
         choose_interface(known, wanted)
     except OperationError as error:
@@ -57,6 +61,18 @@ def check_virtual_ip(check: Inspection) -> None:
                 own.shares_subnet_with(address) for interface in known for own in interface.addresses
             )
             check.report_error(error, "" if has_subnet else check.find_provider("ip"))
+
+
+def _report_assigned_address(
+    check: Inspection, known: tuple[Interface, ...], wanted: VirtualIpConfig
+) -> None:
+    for interface, found in find_vip_assignments(known, wanted):
+        if is_primary_address(found, interface.addresses):
+            cause = f'{wanted.address} is a primary address of "{interface.name}"'
+            check.report_possible_duplicate(cause, "remove it from the network configuration")
+        else:
+            command = f"ip address delete {wanted.address}/{found.prefix} dev {interface.name}"
+            check.report_duplicate(f"the address {wanted.address}", command)
 
 
 def check_route(check: Inspection) -> None:

@@ -6,6 +6,8 @@ from functools import partial
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.readiness import databases, guests, network, pointer, programs, servers, storage, units
 from standfast.agents.readiness.inspection import Batch, Inspection
+from standfast.agents.servers.duplicate_processes import is_service_process, list_unmanaged_instances
+from standfast.agents.servers.second_instances import RECOGNIZED_TYPES, list_running_programs
 from standfast.resources.value_rules import ParameterRole
 from standfast.this_machine.parameter_rules import find_invalid_values
 from standfast.wire.readiness import (
@@ -104,6 +106,20 @@ def _run_check(function: Check, check: Inspection) -> None:
         check.report_unknown(f"the check failed: {error}")
 
 
+def _check_second_instances(check: Inspection) -> None:
+    running = check.batch.look_up(list_running_programs)
+    for instance in list_unmanaged_instances(check.build_agent_environment(), running):
+        pid, name = instance.pid, instance.name
+        if is_service_process(pid):
+            remedy = f"stop and disable what starts it; see: systemctl status {pid}"
+            check.report_possible_duplicate(f"a systemd unit runs {name}", remedy)
+        elif instance.is_certain:
+            check.report_duplicate(name, f"kill {pid}")
+        else:
+            cause = f"{name} runs with the same command line, but another user or directory"
+            check.report_possible_duplicate(cause, f"if it is the same server, run: kill {pid}")
+
+
 def _check_builtin_resource(check: Inspection) -> None:
     kind = check.resource.type.lower()
     for invalid in find_invalid_values(
@@ -113,6 +129,8 @@ def _check_builtin_resource(check: Inspection) -> None:
             raise OperationError(Exit.NOT_CONFIGURED, invalid.text)
     if check.get("unit"):
         units.check_unit(check)
+    elif check.is_running_elsewhere and kind in RECOGNIZED_TYPES:
+        _check_second_instances(check)
     if kind in SOFTWARE_CHECKS:
         SOFTWARE_CHECKS[kind](check)
     elif kind in IDLE_NODE_CHECKS and (check.batch.request.is_proposal or not check.service.is_active_here):

@@ -9,17 +9,34 @@ Source: proc_pid_cwd(5), proc_pid_exe(5).
 
 import os
 import signal
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
 from msgspec import Struct, json
 
-from standfast.agents.contract import locate_process_record, locate_resource_run_file, write_file_atomically
+from standfast.agents.contract import (
+    is_precautionary_stop,
+    locate_process_record,
+    locate_resource_run_file,
+    write_file_atomically,
+)
 from standfast.agents.file_identity import read_file_identity
 from standfast.agents.servers.control_group import DIRECTORY
+from standfast.agents.servers.second_instances import (
+    RunningProgram,
+    SecondInstance,
+    find_second_instances,
+    list_running_programs,
+)
 from standfast.decoding import UnreadableError, from_json
-from standfast.linux.process_table import ProcessToStop, list_other_pids, read_process_name, read_process_stat
+from standfast.linux.process_table import (
+    ProcessToStop,
+    list_other_pids,
+    list_process_tree,
+    read_process_name,
+    read_process_stat,
+)
 
 _NOTE_BYTES_MAX = 4 * 1024 * 1024  # the longest command line that Linux takes is half of it
 
@@ -55,8 +72,12 @@ def find_duplicates(
     With `owns_directory`, any instance of the program in the directory counts, regardless of its arguments. Processes
     left by such a server get SIGTERM, since `number` is for the main process. Processes of other resources are
     excluded, as are systemd units if the directory may be shared.
+
+    A precautionary stop has no record, and finds the program by the resource's parameters.
     """
     noted = _read_recorded_signature(env)
+    if noted is None and is_precautionary_stop(env):
+        return _find_unrecorded_duplicates(env, number)
     if noted is None or not noted.folder:
         return ()
     parents = {}
@@ -81,6 +102,33 @@ def find_duplicates(
         and not is_started_by_agent(pid)
         and (owns_directory or not is_service_process(pid))
     )
+
+
+def list_unmanaged_instances(
+    env: Mapping[str, str], programs: Iterable[RunningProgram]
+) -> list[SecondInstance]:
+    """Return the instances of a resource's program that do not belong to any resource of the cluster."""
+    found = find_second_instances(env, programs)
+    others = list_other_resources_main_pids(env) if found else set()
+    return [
+        instance
+        for instance in found
+        if others.isdisjoint(collect_ancestors(instance.pid))
+        and not is_started_by_agent(instance.pid)
+        and f"/{DIRECTORY}/" not in _read_control_groups(instance.pid)
+    ]
+
+
+def _find_unrecorded_duplicates(env: Mapping[str, str], number: int) -> tuple[ProcessToStop, ...]:
+    """Return the instances that a person has started. A server stops its own workers; another program may not."""
+    pids = [
+        instance.pid
+        for instance in list_unmanaged_instances(env, list_running_programs())
+        if instance.is_certain and not is_service_process(instance.pid)
+    ]
+    if pids and env.get("OCF_RESOURCE_TYPE") == "process":
+        pids = list(list_process_tree(*pids))
+    return tuple(ProcessToStop(pid, read_process_name(pid), number) for pid in pids)
 
 
 def _read_process_signature(pid: int) -> ProcessSignature | None:
@@ -108,10 +156,14 @@ def is_started_by_agent(pid: int) -> bool:
 
 def is_service_process(pid: int) -> bool:
     """Return whether systemd or the cluster has started a process as a service, and not a person."""
+    groups = _read_control_groups(pid)
+    return ".service" in groups.rpartition("/")[2] or f"/{DIRECTORY}/" in groups
+
+
+def _read_control_groups(pid: int) -> str:
     with suppress(OSError):
-        groups = Path(f"/proc/{pid}/cgroup").read_text(errors="replace")
-        return ".service" in groups.rpartition("/")[2] or f"/{DIRECTORY}/" in groups
-    return False
+        return Path(f"/proc/{pid}/cgroup").read_text(errors="replace")
+    return ""
 
 
 def collect_ancestors(pid: int) -> set[int]:

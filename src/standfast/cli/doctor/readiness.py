@@ -70,6 +70,10 @@ def grade_results(results: Results | None, cluster: Cluster | None) -> Iterator[
             if finding.readiness == Readiness.NOT_READY:
                 subject = _FAULT_SUBJECTS.get(finding.resource.partition(":")[0].lower(), "packages")
                 yield Finding(Grade.ERROR, subject, f"{name} is not ready: {finding.cause}", finding.remedy)
+            elif finding.readiness == Readiness.READY:
+                yield Finding(
+                    Grade.WARNING, SUBJECT, f"{name} may also run here: {finding.cause}", finding.remedy
+                )
             else:
                 grade = Grade.WARNING if finding.remedy else Grade.OK
                 yield Finding(

@@ -27,6 +27,7 @@ from standfast.cli.ledger.query_context import (
     resolve_node_name,
 )
 from standfast.cli.ledger.why_incidents import VERBOSE, get_logged_state_if_current
+from standfast.cli.ledger.why_text import list_stopped_duplicates
 from standfast.cli.service_state import qualify_service_name
 from standfast.cli.times import TimeError, format_local_time, index_local_times
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
@@ -172,6 +173,11 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
                 found,
                 not_on=tuple(alternative for alternative in found.not_on if node in (None, alternative.node)),
             )
+            stopped = [
+                f"at {format_local_time(line.at_ms)}, the cluster {line.text}"
+                for line in list_stopped_duplicates(known.lines, service)
+            ]
+            found = replace(found, notes=(*found.notes, *stopped))
             texts = (
                 found.sentence,
                 *found.notes,
@@ -180,6 +186,7 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
             )
             found = replace(found, times=index_local_times(texts))
             text = render_explanation(found) if node is None else render_why_not(found, node)
+            text += join_printable_lines(f"  {sentence}" for sentence in stopped)
             if is_brief and not known.status_error:
                 others = [
                     replace(

@@ -34,7 +34,7 @@ from standfast.text import format_duration, join_printable_lines
 from standfast.wire.control.protocol import ServiceStatus, Status
 from standfast.wire.control.why_not_elsewhere import AlternativeNode
 from standfast.wire.health import ServiceCondition
-from standfast.wire.ledger import DAY_MS, STANDBY_EVENTS, UNCONFIRMED, LedgerLine
+from standfast.wire.ledger import DAY_MS, DUPLICATE_STOPPED, STANDBY_EVENTS, UNCONFIRMED, LedgerLine
 
 LISTED_MAX = 3  # requests and other incidents; the report has all of them
 STEPS_MAX = 12
@@ -113,6 +113,10 @@ def render_service(
         for facts in rest
         if is_primary(facts.name) or not _is_running(facts, log)
     )
+    fields += (
+        ("Also", f"at {log.format_time(line.at_ms)}, the cluster {line.text}")
+        for line in list_stopped_duplicates(log.lines, service)
+    )
     fields += _iter_problem_fields(service, "\n".join(text for _, text in fields), status)
     chosen, steps = ReportFilter(service=service), []
     if answer.incident and not answer.incident.is_planned:
@@ -132,6 +136,17 @@ def render_service(
         lines += ["", *(line for text in places for line in _wrap_sentence(text, log))]
     name = shlex.quote(label_instance(service))
     return join_printable_lines([*lines, "", f"History: standfast report --service {name}"])
+
+
+def list_stopped_duplicates(lines: Sequence[LedgerLine], service: str) -> list[LedgerLine]:
+    """Return the last stop of each second instance since the service last started."""
+    found: dict[str, LedgerLine] = {}
+    for line in lines:
+        if (line.subject, line.event) == (service, "service.started"):
+            found.clear()
+        elif (line.subject, line.event) == (service, DUPLICATE_STOPPED):
+            found[line.text] = line
+    return list(found.values())
 
 
 def render_node(node: str, known: NodeFencingStatus | None, log: IncidentLog) -> str:

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 
+from msgspec.structs import replace
+
 from standfast.alerting.problem_builder import shorten_service_name
 from standfast.checksums import compute_checksum
 from standfast.cluster.attributes.values import build_stored_record
@@ -31,7 +33,7 @@ def list_service_readiness(state: ClusterState, placement: PlacementContext) -> 
         (result.name, member.nodeid)
         for member in state.members
         for result in member.readiness
-        if result.findings and result.findings[0].kind == FindingKind.DUPLICATE
+        if result.readiness is Readiness.NOT_READY and result.findings[0].kind == FindingKind.DUPLICATE
     }
     for service in state.config.rm.services if reports else ():
         results = {
@@ -67,11 +69,25 @@ def list_readiness_problems(
                 severity = Severity.DANGER if is_urgent else Severity.HINT
                 verb = "also runs on" if is_duplicate else f"cannot {_describe_start(record, nodeid)}"
                 yield _build_problem(row.service, verb, finding, severity)
+        yield from _list_suspected_duplicates(state, row)
         yield from (
             _build_notice(row.service, difference)
             for difference in row.differences
             if not difference.is_accepted
         )
+
+
+def _list_suspected_duplicates(state: ClusterState, row: ServiceReadiness) -> Iterator[Problem]:
+    """Yield one notice if a status check that may not test its own node succeeds on other nodes than the owner."""
+    if not (suspected := [finding for finding in row.findings if finding.readiness == Readiness.READY]):
+        return
+    record = state.service(row.service)
+    if record is None or record.owner is None:
+        return
+    if nodes := sorted({finding.node for finding in suspected} - {state.name_of(record.owner)}):
+        finding = replace(suspected[0], node=", ".join(nodes))
+        problem = _build_problem(row.service, "may also run on", finding, Severity.HINT)
+        yield replace(problem, key=f"duplicate:{row.service}", about=row.service, node=nodes[0])
 
 
 def _build_row(

@@ -44,6 +44,8 @@ LEVELS = {
     "endpoint.failed": logging.WARNING,
     "check.failed": logging.WARNING,
     "part.failed": logging.WARNING,
+    "duplicate.stopped": logging.WARNING,
+    "duplicate.suspected": logging.WARNING,
     "start.warning": logging.WARNING,
     "stop.warning": logging.WARNING,
     "clock.differs": logging.WARNING,

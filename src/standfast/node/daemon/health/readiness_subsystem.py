@@ -26,6 +26,7 @@ from standfast.node.daemon.service_subsystem import ServiceSubsystem
 from standfast.node.daemon.startup_inputs import build_helper_environment
 from standfast.node.daemon.subsystem import Subsystem
 from standfast.node.event_loop_yielding import run_in_thread_if_large_input
+from standfast.node.services.duplicates import DuplicateSearch
 from standfast.node.services.readiness_inputs import (
     OwnerReport,
     ServiceNeeds,
@@ -111,6 +112,14 @@ class ReadinessSubsystem(Subsystem):
         self._checked: dict[str, _Checked] = {}
         self._results: tuple[ServiceResult, ...] | None = None
         self._warnings: list[WarningFields] = []
+        self._unsearched: dict[str, ServiceResult] = {}  # the new results of services that run elsewhere
+        self._outdated: set[str] = set()  # by the search for duplicates
+        self._duplicates = DuplicateSearch(
+            services.service_manager,
+            runtime.setup.agents.programs,
+            runtime.get_participant,
+            self._check_again,
+        )
 
     def start(self) -> None:
         """Make failbacks to this node wait for its first check."""
@@ -121,6 +130,7 @@ class ReadinessSubsystem(Subsystem):
         if (state := self._runtime.get_participant().session.state) is not self._seen:
             self._seen = state
             self._was_in_maintenance |= state is not None and state.maintenance is not None
+            self._duplicates.handle_state_change()
             self._changed.set()
 
     async def run(self) -> None:
@@ -142,8 +152,10 @@ class ReadinessSubsystem(Subsystem):
             if now_s >= all_at_s:
                 all_at_s, due = now_s + INTERVAL_S, set(self._checked)
                 await self._find_missing_agents()
+            due, self._outdated = due | self._outdated, set()
             if (state := self._get_state()) is not None and state.maintenance is None:
                 await self._check_services(due, INTERVAL_S)
+                self._search_duplicates()
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(all_at_s, retry_at_s) - time.monotonic()):
                     await self._changed.wait()
@@ -180,9 +192,31 @@ class ReadinessSubsystem(Subsystem):
             )
             return ReadinessAnswer(not_ready=limit_results(not_ready))
         await self._find_missing_agents()
+        until_s = time.monotonic() + question.timeout_s
         await self._check_services(set(question.services or self._checked), question.timeout_s, question)
+        if not question.is_for_plan:
+            await self._probe_duplicates(until_s - time.monotonic())
         await self._runtime.dispatcher.wait_until_idle()
         return ReadinessAnswer()
+
+    def _check_again(self, service: str) -> None:
+        self._outdated.add(service)
+        self._changed.set()
+
+    def _search_duplicates(self) -> None:
+        """Begin to search for and stop the duplicates of the services that have been checked since their last search."""
+        for name, result in tuple(self._unsearched.items()):
+            if name not in self._outdated and self._duplicates.begin(result, may_stop=True):
+                del self._unsearched[name]
+
+    async def _probe_duplicates(self, timeout_s: float) -> None:
+        """Add the duplicates that only an agent can find to a requested check, which itself stops nothing."""
+        for result in self._unsearched.values():
+            self._duplicates.begin(result, may_stop=False)
+        await self._duplicates.wait(timeout_s)
+        self._changed.set()
+        if (state := self._get_state()) is not None:
+            self._report_results(state)
 
     def _get_state(self) -> ClusterState | None:
         """Return the replicated state if this node is an active member."""
@@ -256,6 +290,9 @@ class ReadinessSubsystem(Subsystem):
         ):
             result = results.get(name) or ServiceResult(name=name, findings=(_NO_RESULT,))
             result = add_findings(result, needs.load_failures.get(name, ()))
+            self._unsearched.pop(name, None)
+            if inputs[name].is_running_elsewhere and not request.prefix:  # else the nodes share one machine
+                self._unsearched[name] = result
             # The short timeout of a plan must not replace a result with "unknown".
             if (
                 asked is None
@@ -265,6 +302,8 @@ class ReadinessSubsystem(Subsystem):
             ):
                 self._store_result(inputs[name], begun_s, result, validated.get(name))
         self._checked = {name: self._checked[name] for name in inputs if name in self._checked}
+        self._unsearched = {name: result for name, result in self._unsearched.items() if name in inputs}
+        self._duplicates.retain(inputs)
         self._report_results(after)
 
     async def _find_missing_agents(self) -> None:
@@ -358,7 +397,11 @@ class ReadinessSubsystem(Subsystem):
 
     def _report_results(self, state: ClusterState) -> None:
         results = limit_results(
-            add_findings(checked.result, checked.validation) for checked in self._checked.values()
+            self._duplicates.complete_result(
+                add_findings(checked.result, checked.validation),
+                is_running_elsewhere=checked.given.is_running_elsewhere,
+            )
+            for checked in self._checked.values()
         )
         if state.protocol < FINDING_KINDS_SINCE:
             results = tuple(map(remove_finding_kinds, results))

@@ -1,0 +1,170 @@
+"""Two nodes on corosync, on which an operator starts and stops resources by hand."""
+
+from collections.abc import Iterator, Sequence
+
+import pytest
+from tests.corosync.machines import Machine, machines, short_folder, start_all
+from tests.support.daemon_calls import history_at, status_at
+from tests.support.waiting import eventually
+
+from standfast.wire.control.protocol import ServiceStatus, Status
+from standfast.wire.health import Severity
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
+
+ADDRESS = "10.1.4.150"
+SCRIPTS = {
+    "web": """
+start) setsid sleep 4321 </dev/null >/dev/null 2>&1 & echo $! >/run/web.pid ;;
+stop) [ ! -f /run/web.pid ] || kill "$(cat /run/web.pid)"; rm -f /run/web.pid ;;
+status) grep -qs "^State:.[^Z]" "/proc/$(cat /run/web.pid)/status" || exit 3 ;;
+""",
+    "always": "stop) echo >>/run/always.stops ;; status) exit 0 ;;",
+    "shared": "start) touch SHARED ;; stop) rm -f SHARED ;; status) [ -f SHARED ] || exit 3 ;;",
+}
+SERVICES = f"""
+<failoverdomains><failoverdomain name="first" ordered="1">
+<failoverdomainnode name="vapp1" priority="1"/><failoverdomainnode name="vapp2" priority="2"/>
+</failoverdomain></failoverdomains>
+<service name="web" domain="first">
+<ip address="{ADDRESS}"/><script name="web" file="/etc/init.d/web"/><process name="worker" command="/bin/sleep 8765"/>
+</service>
+<service name="liar" domain="first">
+<script name="always" file="/etc/init.d/always"/><script name="shared" file="/etc/init.d/shared"/>
+</service>
+"""
+
+
+@pytest.fixture(scope="module", name="nodes")
+def _nodes() -> Iterator[Sequence[Machine]]:
+    with short_folder() as folder, machines(folder, 2) as nodes:
+        for node in nodes:
+            for name, cases in SCRIPTS.items():
+                script = node.root / "etc/init.d" / name
+                script.write_text(
+                    f'#!/bin/sh\ncase "$1" in {cases.replace("SHARED", f"{folder}/shared")}\nesac\n'
+                )
+                script.chmod(0o755)
+            node.edit("<failoverdomains/>", "")
+            node.edit("<resources/>", SERVICES)
+        start_all(nodes)
+        eventually(lambda: all(is_started_on_first(nodes[1], name) for name in ("web", "liar")))
+        nodes[0].must("standfast", "service", "check")
+        yield nodes
+
+
+def get_status(node: Machine) -> Status:
+    status = status_at(node.lab.place.control_socket(node.name))
+    assert status is not None
+    return status
+
+
+def get_row(node: Machine, name: str) -> ServiceStatus:
+    return next(row for row in eventually(lambda: get_status(node).services) if row.name == f"service:{name}")
+
+
+def is_started_on_first(node: Machine, name: str) -> bool:
+    row = get_row(node, name)
+    return (row.owner, row.state) == ("vapp1", "started")
+
+
+def list_events(node: Machine, event: str, name: str) -> list[str]:
+    lines = history_at(node.lab.place.control_socket(node.name))
+    return [line.text for line in lines if (line.event, line.subject) == (event, f"service:{name}")]
+
+
+def list_web_resources(node: Machine) -> list[str]:
+    addresses = node.must("ip", "-o", "address")
+    return [text for text in ("sleep 4321", "sleep 8765", ADDRESS) if text in f"{node.runs()} {addresses}"]
+
+
+def start_by_hand(node: Machine, command: str) -> None:
+    node.must("setsid", "-f", "sh", "-c", f"exec {command} </dev/null >/dev/null 2>&1")
+
+
+def has_no_alarm(node: Machine) -> bool:
+    problems = get_status(node).problems or ()
+    return all(problem.severity is Severity.HINT for problem in problems if problem.place.page == "services")
+
+
+def test_second_instance_is_stopped_and_the_owner_keeps_running(nodes: Sequence[Machine]) -> None:
+    owner, standby = nodes
+    before = owner.must("pgrep", "-x", "sleep")
+    owner.must("clusvcadm", "-l")  # so that they are reported before they are stopped
+    standby.must("/etc/init.d/web", "start")
+    standby.must("ip", "address", "add", f"{ADDRESS}/24", "dev", "eth0")
+    start_by_hand(standby, "sleep 8765")
+    start_by_hand(standby, "sleep 8766")
+
+    checked = owner.run("standfast", "service", "check", "web")
+    owner.must("clusvcadm", "-u")
+    owner.run("standfast", "service", "check", "web")
+
+    assert checked.returncode == 1
+    assert 'vapp2: script "web" was started outside the cluster' in checked.stdout
+    eventually(lambda: len(list_events(standby, "duplicate.stopped", "web")) == 3)
+    assert list_web_resources(standby) == []
+    assert "sleep 8766" in standby.runs()
+    assert (len(list_web_resources(owner)), owner.must("pgrep", "-x", "sleep")) == (3, before)
+    eventually(lambda: has_no_alarm(owner))
+    stopped = 'stopped a second instance of script "web" on vapp2'
+    eventually(lambda: stopped in owner.must("standfast", "why", "web"))
+
+
+def test_status_check_that_is_not_local_is_reported_once_and_stops_nothing(nodes: Sequence[Machine]) -> None:
+    owner, standby = nodes
+    stops = standby.must("cat", "/run/always.stops")
+
+    for _ in range(3):
+        owner.must("standfast", "service", "check", "liar")
+
+    assert len(list_events(standby, "duplicate.suspected", "liar")) == 2
+    assert standby.must("cat", "/run/always.stops") == stops
+    owner.must("/etc/init.d/shared", "status")
+    (notice,) = (
+        problem for problem in get_status(owner).problems or () if "service:liar" in problem.subjects
+    )
+    assert (notice.severity, notice.state) == (Severity.HINT, "may also run on vapp2")
+
+
+@pytest.mark.long
+def test_second_instance_is_found_without_a_request_and_not_stopped_for_ever(
+    nodes: Sequence[Machine],
+) -> None:
+    owner, standby = nodes
+    earlier = sum("script" in text for text in list_events(standby, "duplicate.stopped", "web"))
+
+    for _ in range(3 - earlier):
+        standby.must("/etc/init.d/web", "start")
+        eventually(lambda: not list_web_resources(standby), within_s=120)
+    standby.must("/etc/init.d/web", "start")
+
+    eventually(lambda: not has_no_alarm(owner), within_s=120)
+    assert list_web_resources(standby) == ["sleep 4321"]
+    standby.must("/etc/init.d/web", "stop")
+    eventually(lambda: has_no_alarm(owner))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("begin", "end"),
+    [
+        ("service freeze web", "service unfreeze web"),
+        ("cluster maintenance on", "cluster maintenance off --yes --force"),
+        ("node maintenance on vapp2", "node maintenance off vapp2"),
+    ],
+)
+def test_nothing_is_stopped_while_an_operator_is_in_charge(
+    nodes: Sequence[Machine], begin: str, end: str
+) -> None:
+    owner, standby = nodes
+    owner.must("standfast", *begin.split())
+    standby.must("ip", "address", "add", f"{ADDRESS}/24", "dev", "eth0")
+
+    owner.run("standfast", "service", "check", "web")
+
+    with pytest.raises(AssertionError):
+        eventually(lambda: not list_web_resources(standby), within_s=8)
+    standby.must("ip", "address", "delete", f"{ADDRESS}/24", "dev", "eth0")
+    owner.must("standfast", *end.split())
+    owner.must("standfast", "service", "check", "web")
