@@ -15,8 +15,10 @@ from standfast.devtools.simulation.run import run_world
 from standfast.devtools.simulation.scenario import Scenario, Scheduled
 from standfast.devtools.simulation.world import World
 from standfast.node.services.switchover_preparation import PREPARE_S_MAX
+from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.health import Severity
 from standfast.wire.operations import Operation
+from standfast.wire.protocol_versions import SAFE_DEFAULTS_SINCE
 
 BEGIN_MS = 30_000
 CHECKPOINT_MS = 25_000
@@ -142,3 +144,24 @@ def test_table_says_secondary_on_a_terminal_and_standby_in_a_pipe(state):
     (status,) = list_replica_statuses(state)
     assert "sync secondary" in format_replica_status(status, is_brief=True)
     assert "sync standby" in format_replica_status(status)
+
+
+RESTART = ServiceRequest(id="plan", operation=Operation.RESTART, service="service:s0", asked_by=1)
+
+
+def test_rolling_restart_keeps_a_primary_whose_slot_would_be_lost(state):
+    moves = forecast_moves(state, RESTART).moves
+
+    assert [(move.service, move.target, move.loss) for move in moves] == [
+        ("copy:s0@node2", "node2", ""),
+        ("copy:s0@node1", "node1", ""),
+    ]
+    assert "in place" in moves[-1].because
+
+
+def test_rolling_restart_predicts_the_loss_while_a_member_cannot_restart_in_place(state):
+    members = tuple(replace(member, protocol=SAFE_DEFAULTS_SINCE - 1) for member in state.members)
+
+    moves = forecast_moves(replace(state, members=members, protocol=SAFE_DEFAULTS_SINCE - 1), RESTART).moves
+
+    assert [move.loss for move in moves if move.loss] == ["the replication slot capture would be lost"]

@@ -65,6 +65,7 @@ class AgentOperation(StrEnum):
     RECOVER = "recover"
     RECONFIG = "reconfig"
     RELOAD_SERVER = "reload-server"  # optional: make the server reread its own files
+    RESTART_SERVER = "restart-server"  # optional: restart a replicated primary without a demotion
     MIGRATE = "migrate"
     PROMOTE = "promote"
     DEMOTE = "demote"

@@ -12,6 +12,7 @@ from standfast.resources.declaration import (
     RELOAD_ACTION,
     RELOAD_SERVER,
     RESPONSE_CHECK,
+    RESTART_SERVER,
     SERVICE_NAME,
     SHUTDOWN_WAIT,
     AgentDeclaration,
@@ -196,7 +197,7 @@ POSTGRESQL_REPLICA = AgentDeclaration(
         demote=120,
         replicate=20,
         reconfig=60,
-        **{RELOAD_SERVER: 0},
+        **{RELOAD_SERVER: 0, RESTART_SERVER: 0},
     ),
     maxinstances=1,
     rules={

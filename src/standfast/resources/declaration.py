@@ -76,6 +76,7 @@ def declare_actions(start_s: int, stop_s: int, *checks: StatusCheck, **others_s:
     )
 
 
+RESTART_SERVER = "restart-server"
 RELOAD_SERVER = "reload-server"
 RELOAD_ACTION = Action(name=RELOAD_SERVER)
 """The action that makes a running server reread its own configuration files, if they are valid."""

@@ -24,9 +24,7 @@ def apply_lowered_limits(instance: Instance, out: TextIO) -> None:
     kept = settings.list_kept_capacities(instance)
     if not kept or instance.find_postmaster() is None or instance.is_standby() or _has_new_files(instance):
         return
-    configured = read_settings(instance, settings.START_SETTINGS)
-    has_too_few = int(configured["max_wal_senders"]) < WAL_SENDERS_MIN
-    needed = [setting for setting in kept if has_too_few and setting.startswith("max_wal_senders=")]
+    needed = _select_needed(instance, kept)
     if needed == kept:
         return
     try:
@@ -34,6 +32,30 @@ def apply_lowered_limits(instance: Instance, out: TextIO) -> None:
     except OperationError as error:
         warn(out, f"PostgreSQL keeps {', '.join(kept)}, because it does not start with less: {error}")
         _restart_primary(instance, out, kept)
+
+
+def list_needed_limits(instance: Instance) -> list[str]:
+    """Return NAME=VALUE for the limits that a stopped primary must keep although its files lower them."""
+    configured = read_settings(instance, settings.START_SETTINGS)
+    return _select_needed(instance, settings.list_lowered_capacities(instance, configured))
+
+
+def launch_primary(instance: Instance, out: TextIO, overrides: list[str]) -> None:
+    """Start a stopped primary, and wait until it accepts connections."""
+    processes.launch_server(instance, out, overrides)
+    wait_until(
+        lambda: (server := instance.find_postmaster()) is None or server.status == "ready",
+        time_left_s(instance.env),
+        processes.POLL_S,
+    )
+    if instance.find_postmaster() is None:
+        raise OperationError(Exit.GENERIC, "PostgreSQL exited during its recovery")
+
+
+def _select_needed(instance: Instance, kept: list[str]) -> list[str]:
+    configured = read_settings(instance, settings.START_SETTINGS)
+    has_too_few = int(configured["max_wal_senders"]) < WAL_SENDERS_MIN
+    return [setting for setting in kept if has_too_few and setting.startswith("max_wal_senders=")]
 
 
 def _has_new_files(instance: Instance) -> bool:
@@ -47,11 +69,4 @@ def _has_new_files(instance: Instance) -> bool:
 
 def _restart_primary(instance: Instance, out: TextIO, overrides: list[str]) -> None:
     processes.stop_server(instance, out, time_left_s(instance.env) / 2)
-    processes.launch_server(instance, out, overrides)
-    wait_until(
-        lambda: (server := instance.find_postmaster()) is None or server.status == "ready",
-        time_left_s(instance.env),
-        processes.POLL_S,
-    )
-    if instance.find_postmaster() is None:
-        raise OperationError(Exit.GENERIC, "PostgreSQL exited during its recovery")
+    launch_primary(instance, out, overrides)

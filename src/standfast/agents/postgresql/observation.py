@@ -13,6 +13,7 @@ from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import sql
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text
 from standfast.agents.postgresql.slots import ALL_SLOTS, Slot
+from standfast.agents.postgresql.subscriptions import HAS_ASYNC_SUBSCRIPTIONS
 from standfast.agents.postgresql.timelines import History, parse_history, parse_lsn
 from standfast.decoding import from_json
 from standfast.wire.control.replicas import get_base_identity
@@ -47,6 +48,7 @@ _PRIMARY = f"""
         current_setting('synchronous_standby_names') as standby_names,
         {_SYNCHRONOUS_COMMIT} as synchronous_commit,
         {_ASYNC_DEFAULTS} as async_defaults,
+        {HAS_ASYNC_SUBSCRIPTIONS} as has_async_subscriptions,
         extract(epoch from pg_conf_load_time()) as loaded_at,
         {_VALID_SLOTS},
         {ALL_SLOTS} as all_slots,
@@ -118,6 +120,7 @@ class PrimaryView(Struct, frozen=True):
     standby_names: str
     synchronous_commit: str
     async_defaults: tuple[str, ...]  # such as "database shop"
+    has_async_subscriptions: bool
     loaded_at: float
     slots: frozenset[str]
     all_slots: tuple[Slot, ...]

@@ -47,7 +47,7 @@ from standfast.agents.postgresql.supervision import supervise_action
 from standfast.agents.postgresql.unlogged_data import add_unlogged_data
 from standfast.agents.servers import server_process
 from standfast.linux.waiting import wait_until
-from standfast.resources.declaration import RELOAD_SERVER
+from standfast.resources.declaration import RELOAD_SERVER, RESTART_SERVER
 from standfast.wire.replica_agent import REPORT_PREFIX, ReplicaReport, ReplicaState
 
 RECOVERY_WAIT_S = 2.0  # a longer recovery continues after the start, so that it does not delay a failover
@@ -96,7 +96,8 @@ def _choose_watch(action: object, instance: Instance, out: TextIO) -> Callable[[
         return partial(stalls.check_pending_status, instance)
     if action is _replicate and instance.order.is_primary and not instance.order.is_switchover:
         return partial(_report_stall, instance, out)
-    return stalls.DiskWatch(instance).check_disk if action in (_start, _stop, _promote, _demote) else None
+    is_watched = action in (_start, _stop, _promote, _demote, _restart)
+    return stalls.DiskWatch(instance).check_disk if is_watched else None
 
 
 def _locate_start_marker(instance: Instance) -> Path:
@@ -168,6 +169,11 @@ def _reload(instance: Instance, out: TextIO) -> None:
     settings.signal_reload(instance)
     if not instance.is_standby():
         shared_config.publish_config(instance, loaded_at=time.time())
+
+
+def _restart(instance: Instance, out: TextIO) -> None:
+    instance.load_state()
+    primary.restart_primary(instance, out)
 
 
 def _update_files(instance: Instance, out: TextIO) -> None:
@@ -363,7 +369,7 @@ main = contract.build_agent_entry_point(
     demote=_build_operation(_demote),
     replicate=_build_operation(_replicate),
     reconfig=_build_operation(_reconfigure),
-    **{RELOAD_SERVER: _build_operation(_reload)},
+    **{RELOAD_SERVER: _build_operation(_reload), RESTART_SERVER: _build_operation(_restart)},
 )
 
 

@@ -8,12 +8,18 @@ from contextlib import suppress
 from functools import partial
 from typing import TextIO
 
+from msgspec.structs import replace
+
 from standfast.agents.contract import Exit, OperationError, retry_generic_errors, time_left_s
 from standfast.agents.postgresql import archive, settings, slots, sql
 from standfast.agents.postgresql.history_files import restore_history_file
 from standfast.agents.postgresql.instance import Instance, is_recent, read_text, update_file
 from standfast.agents.postgresql.left_recovery import has_left_recovery
-from standfast.agents.postgresql.lowered_limits import apply_lowered_limits
+from standfast.agents.postgresql.lowered_limits import (
+    apply_lowered_limits,
+    launch_primary,
+    list_needed_limits,
+)
 from standfast.agents.postgresql.observation import (
     BUNDLE,
     PrimaryView,
@@ -36,6 +42,8 @@ from standfast.agents.postgresql.replay import finish_replay
 from standfast.agents.postgresql.shared_config import publish_config
 from standfast.agents.postgresql.stalls import PromotionWatch, end_stalled_senders, track_blocking_standbys
 from standfast.agents.postgresql.standby_files import inspect_standby
+from standfast.agents.postgresql.start_fallback import start_with_fallback
+from standfast.agents.postgresql.subscriptions import protect_subscriptions
 from standfast.agents.postgresql.timelines import ORIGIN_COMMENT
 from standfast.linux.waiting import poll, wait_until
 from standfast.wire.postgresql_names import derive_standby_name
@@ -92,6 +100,19 @@ def promote(instance: Instance, out: TextIO) -> None:
     if not (instance.data / BUNDLE).exists():  # the first seed needs it
         with suppress(OperationError, OSError):  # `replicate` tries again and reports the problem
             publish_config(instance, observe_primary(instance).loaded_at)
+
+
+def restart_primary(instance: Instance, out: TextIO) -> None:
+    """Restart the server as the primary, with its synchronous setting.
+
+    Unlike a start as a standby, this keeps the rows of unlogged tables, and unlike a switchover, every slot.
+    """
+    if not instance.order.is_primary or instance.is_standby() or instance.find_postmaster() is None:
+        raise OperationError(Exit.GENERIC, "this copy is not the running primary")
+    with suppress(OperationError):  # clients are served meanwhile, and the shutdown then has little to write
+        sql.run_sql(instance, "checkpoint", limit_s=time_left_s(instance.env) / 3)
+    stop_server(instance, out, time_left_s(instance.env) / 2)
+    start_with_fallback(instance, out, lambda: launch_primary(instance, out, list_needed_limits(instance)))
 
 
 def _request_promotion(instance: Instance) -> None:
@@ -202,18 +223,24 @@ def converge_primary(instance: Instance) -> ReplicaReport:
         is_preparing=not _prepare_switchover(instance),
         pending_restart=view.pending_restart,
         problem=problem,
-        conditions=_list_async_defaults(view),
+        conditions=_track_async_commits(instance, view),
     )
     return slots.add_primary_slots(report, instance, view.all_slots)
 
 
-def _list_async_defaults(view: PrimaryView) -> tuple[ReplicaCondition, ...]:
-    """Return a notice of the sessions that do not wait for the synchronous standbys. That may be intended."""
-    if not (view.standby_names and view.async_defaults):
+def _track_async_commits(instance: Instance, view: PrimaryView) -> tuple[ReplicaCondition, ...]:
+    """Protect new subscriptions, and return a notice of the commits that do not wait for the synchronous standbys."""
+    if not view.standby_names:
         return ()
+    condition = protect_subscriptions(instance) if view.has_async_subscriptions else None
+    if not view.async_defaults:
+        return (condition,) if condition else ()
+    defaults = ", ".join(view.async_defaults)
+    if condition:  # a report has only one condition of a kind
+        return (replace(condition, text=f"{condition.text}, and for {defaults}"),)
     condition = ReplicaCondition(
         kind=ConditionKind.ASYNC_COMMITS,
-        text=f"synchronous_commit is lowered for {', '.join(view.async_defaults)}",
+        text=f"synchronous_commit is lowered for {defaults}",
         remedy="to protect these writes, reset it with ALTER DATABASE or ALTER ROLE",
         is_advisory=True,
     )

@@ -22,11 +22,11 @@ from standfast.cluster.forecast.request_forecast import (
 )
 from standfast.cluster.leaving import describe_drain_obstacle, set_drained
 from standfast.cluster.replicas.availability import find_missing_successor
-from standfast.cluster.replicas.switchover import predict_switchover_loss
+from standfast.cluster.replicas.switchover import find_copy_left_to_restart, predict_switchover_loss
 from standfast.cluster.services.readiness import describe_obstacle
 from standfast.cluster.services.stop_obstacles import would_stop_cause_fencing
 from standfast.cluster.state import ClusterState, DrainRequest, MemberStatus, NodeMaintenanceRequest
-from standfast.conf.instances import get_configured_name, is_copy, is_primary
+from standfast.conf.instances import get_configured_name, get_copy_node, is_copy, is_primary
 from standfast.ids import NodeId, ServiceName
 from standfast.services.scheduler.targets import is_stuck
 from standfast.services.state.proposal import ServiceRequest
@@ -66,6 +66,8 @@ def forecast_moves(state: ClusterState, request: MoveCause) -> Moves:
             for move in describe_moves(state, request, unlocked.after, unlocked.actions)
             if move.source not in ("", move.target) and move.service not in affected
         )
+    if isinstance(request, ServiceRequest):
+        moves += list_restarts_in_place(forecast.after, [request])
     for drain in request if isinstance(request, tuple) else ():
         moves.extend(_list_remaining_services(state, drain.nodeid) if drain.drained else ())
     return Moves(tuple(moves), forecast.obstacle)
@@ -93,6 +95,18 @@ def describe_moves(
         action for action in actions if not confirms_definition(action, state.service(action.service))
     )
     return [_describe_move(state, request, after, own) for own in group_by_service(effective).values()]
+
+
+def list_restarts_in_place(after: ClusterState, requests: Iterable[ServiceRequest]) -> list[Move]:
+    """Return the restarts of primaries that follow the dry run of these requests, which has ended in `after`."""
+    outcomes = {outcome.request: outcome for outcome in after.outcomes}
+    moves = []
+    for request in (request for request in requests if request.id in outcomes):
+        copy = find_copy_left_to_restart(after, request, outcomes[request.id])
+        if copy and (node := get_copy_node(copy)):
+            because = f"its server is restarted in place on {node}, which keeps unlogged tables and replication slots"
+            moves.append(Move(service=copy, source=node, target=node, because=because, keeps_running=False))
+    return moves
 
 
 def _forecast_cause(

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from standfast.cluster.forecast.dry_run import DryRunCluster
-from standfast.cluster.forecast.move_plan import describe_moves
+from standfast.cluster.forecast.move_plan import describe_moves, list_restarts_in_place
 from standfast.cluster.forecast.request_forecast import has_stopped_stranded_service
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import is_copy, make_primary_name
@@ -41,7 +41,10 @@ def plan_operations(state: ClusterState, requests: Sequence[ServiceRequest]) -> 
         pending = [request for request, _ in refused]
     return OperationsPlan(
         order=tuple(order),
-        moves=tuple(describe_moves(state, frozenset(order), dry_run.state, dry_run.actions)),
+        moves=(
+            *describe_moves(state, frozenset(order), dry_run.state, dry_run.actions),
+            *list_restarts_in_place(dry_run.state, requests),
+        ),
         accompanying=tuple(accompanying),
         skipped=tuple(SkippedService(request.service, obstacle) for request, obstacle in refused),
     )

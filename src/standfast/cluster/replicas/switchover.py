@@ -2,13 +2,17 @@
 
 from standfast.cluster.modes import is_being_evacuated
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
-from standfast.cluster.state import ClusterState
-from standfast.conf.instances import get_configured_name, is_primary, make_primary_name
+from standfast.cluster.state import ClusterState, Outcome
+from standfast.conf.instances import get_configured_name, is_primary, make_copy_name, make_primary_name
 from standfast.conf.model import walk_resources
 from standfast.ids import ServiceName
 from standfast.services.dependencies import build_dependency_graph
+from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
+from standfast.wire.operations import Code, Operation
+from standfast.wire.protocol_versions import SAFE_DEFAULTS_SINCE
 from standfast.wire.reasons import Reason, ReasonCode
+from standfast.wire.replica_agent import ReplicaState
 from standfast.wire.replica_slots import describe_losses
 
 _PLANNED = frozenset(
@@ -82,3 +86,29 @@ def predict_switchover_loss(state: ClusterState, clone: ServiceName, source: str
     return describe_losses(
         reports[source].report, [report.report for node, report in reports.items() if node == target]
     )
+
+
+def list_copies_to_restart_in_place(state: ClusterState) -> frozenset[ServiceName]:
+    """Return the promoted copies whose demotion could lose unlogged data or a replication slot."""
+    if state.protocol < SAFE_DEFAULTS_SINCE:
+        return frozenset()
+    copies = set[ServiceName]()
+    for clone, replicas in state.replicas.items():
+        node = replicas.record.primary.node if replicas.record else ""
+        if node in replicas.reports and replicas.reports[node].report.state is ReplicaState.PRIMARY:
+            successors = (fact.report for name, fact in replicas.reports.items() if name != node)
+            if describe_losses(replicas.reports[node].report, successors):
+                copies.add(make_copy_name(clone, node))
+    return frozenset(copies)
+
+
+def find_copy_left_to_restart(
+    state: ClusterState, request: ServiceRequest, outcome: Outcome
+) -> ServiceName | None:
+    """Return the promoted copy that the scheduler's rolling restart has left out, so that it is restarted in place."""
+    is_rolling = request.operation is Operation.RESTART and request.target is None
+    if not is_rolling or request.service not in state.replicas:
+        return None
+    if outcome.code is not Code.SUCCESS or outcome.owner is None:
+        return None
+    return make_copy_name(request.service, state.name_of(outcome.owner))

@@ -216,6 +216,7 @@ FIELDS_SINCE: dict[str, int] = {
     "NodeCheck.fall": 7,
     "check-proposed-services.checks": 7,
     "readiness.check_results": 7,
+    "Objection.is_sole_copy": 8,
 }
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 
@@ -370,6 +371,7 @@ KINDS_SINCE: dict[str, int] = {
     "StuckStopsReported": 7,
     "ProposedCheck": 7,
     "CheckResult": 7,
+    "restart-primary": 8,
 }
 """The version that added a record type, an enumeration or one of its values ("ServiceState.paused").
 

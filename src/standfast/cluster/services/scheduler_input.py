@@ -17,6 +17,7 @@ from standfast.cluster.modes import is_cluster_stopping
 from standfast.cluster.replicas.availability import index_fallback_copies
 from standfast.cluster.replicas.primary_followers import index_stuck_hosts
 from standfast.cluster.replicas.replica_set import ReplicaSet
+from standfast.cluster.replicas.switchover import list_copies_to_restart_in_place
 from standfast.cluster.services.copy_checks import index_stale_secondaries, index_unserving_copies
 from standfast.cluster.services.failback_delay import index_membership_times_ms
 from standfast.cluster.services.readiness import index_obstacles
@@ -197,6 +198,7 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
         unmovable=list_unmovable_instances(state) if victims else frozenset(),
         unserving_copies=unserving,
         fallback_copies=index_fallback_copies(state),
+        in_place_copies=list_copies_to_restart_in_place(state),
         node_obstacles=index_agent_shortages(state),
     )
 

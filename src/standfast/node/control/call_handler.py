@@ -137,7 +137,7 @@ class CallHandler:
             requests=self.requests,
         )
         self.membership = MembershipHandler(self._context)
-        self._services = ServiceHandler(self._context, forecaster)
+        self._services = ServiceHandler(self._context, forecaster, peers)
 
     def handle_call(
         self, call: control.OperatorCall, access_level: AccessLevel, reply: ReplyCallback

@@ -22,7 +22,13 @@ from standfast.wire.control.readiness import (
     ReadinessAnswer,
     ReadinessQuestion,
 )
-from standfast.wire.control.reload import RELOAD_NODE_S_MAX, ReloadServers, ServersReloaded
+from standfast.wire.control.reload import (
+    RELOAD_NODE_S_MAX,
+    RESTART_NODE_S_MAX,
+    ReloadServers,
+    RestartPrimary,
+    ServersReloaded,
+)
 from standfast.wire.control.service_logs import LOGS_NODE_S_MAX, GetLogs, NodeLogs
 from standfast.wire.storage_inspection import GROWTH_NODE_S_MAX, GrowStorage, StorageFacts
 
@@ -36,7 +42,7 @@ class PeerQuestionHandler:
         send: Callable[[Entry], object],
         collect_objections: Callable[[], Awaitable[tuple[Objection, ...]]],
         check_readiness: Callable[[ReadinessQuestion], Awaitable[ReadinessAnswer]],
-        reload_servers: Callable[[ReloadServers], Awaitable[ServersReloaded]],
+        reload_servers: Callable[[ReloadServers | RestartPrimary], Awaitable[ServersReloaded]],
         *,
         read_logs: Callable[[GetLogs], Awaitable[NodeLogs]],
         tasks: asyncio.TaskGroup,
@@ -68,6 +74,8 @@ class PeerQuestionHandler:
             wait_s = RELOAD_NODE_S_MAX if isinstance(question, ReloadServers) else NODE_S_MAX
             if isinstance(question, ReadinessQuestion):
                 wait_s = question.timeout_s + ANSWER_MARGIN_S
+            elif isinstance(question, RestartPrimary):
+                wait_s = RESTART_NODE_S_MAX
             elif isinstance(question, GrowStorage):
                 wait_s = GROWTH_NODE_S_MAX
             elif isinstance(question, GetLogs):
@@ -105,7 +113,7 @@ class PeerQuestionHandler:
             reply(await self._check_readiness(question))
         elif isinstance(question, GetLogs):
             reply(await self._read_logs(question))
-        elif isinstance(question, ReloadServers):
+        elif isinstance(question, ReloadServers | RestartPrimary):
             reply(await self._reload_servers(question))
         else:
             reply(await self._inspector.inspect(question))
@@ -133,7 +141,7 @@ def _build_substitute_answers(question: PeerQuestion, name: str) -> tuple[PeerAn
     if isinstance(question, GetObjections):
         text = f"{name} did not report within {NODE_S_MAX:.0f} s whether it can be taken down safely"
         return Objections(), Objections((Objection("", text),))
-    if isinstance(question, ReloadServers):
+    if isinstance(question, ReloadServers | RestartPrimary):
         return (
             ServersReloaded(
                 error="the node is offline, or another is not upgraded yet; see: standfast cluster version"

@@ -10,6 +10,7 @@ from standfast.cluster.maintenance.requests import describe_wait
 from standfast.cluster.maintenance.withdrawal import ends_with_command
 from standfast.cluster.participant import compute_permission
 from standfast.cluster.replicas.replica_set import ReplicaRequest
+from standfast.cluster.replicas.switchover import find_copy_left_to_restart
 from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
 from standfast.cluster.replication.releases import get_min_protocol_for_type
 from standfast.cluster.state import (
@@ -33,9 +34,11 @@ from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.handler_context import HandlerContext
 from standfast.node.control.operator_requests import OutcomeCallback
+from standfast.node.control.peer_questions import PeerQuestionHandler
 from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.control import protocol as control
 from standfast.wire.control.maintenance import ChangeMaintenance, ChangeNodeMaintenance, MaintenanceAction
+from standfast.wire.control.reload import RestartPrimary, ServersReloaded
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.control.why_not_elsewhere import AlternativeNodes
 from standfast.wire.health import Check
@@ -54,9 +57,10 @@ SERVICE_CHARS_MAX = 255  # limit on a requested service name, which the cluster'
 class ServiceHandler:
     """Handles service operations, standby, replicas and maintenance mode."""
 
-    def __init__(self, context: HandlerContext, forecaster: Forecaster) -> None:
+    def __init__(self, context: HandlerContext, forecaster: Forecaster, peers: PeerQuestionHandler) -> None:
         self._context = context
         self._forecaster = forecaster
+        self._peers = peers
 
     def operate_service(
         self, call: control.OperateService | control.PlanOperation, reply: ReplyCallback
@@ -78,9 +82,27 @@ class ServiceHandler:
 
         def settle(outcome: Outcome) -> None:
             self._context.send_stop_warnings(reply, began_at, call.service)
-            reply(self._build_operation_answer(outcome, request, began_at))
+            state = self._context.get_participant().session.state
+            if state and outcome.owner and (copy := find_copy_left_to_restart(state, request, outcome)):
+                self._restart_primary(copy, outcome.owner, reply)
+            else:
+                reply(self._build_operation_answer(outcome, request, began_at))
 
         self._submit_request(request, reply, settle)
+
+    def _restart_primary(self, copy: ServiceName, nodeid: NodeId, reply: ReplyCallback) -> None:
+        """Complete a rolling restart whose primary must not be demoted, and answer for the whole of it."""
+        node = self._context.get_node_name(nodeid)
+
+        def settle(answer: control.Answer) -> None:
+            assert isinstance(answer, ServersReloaded)
+            if answer.error:
+                text = f"the secondaries were restarted, but the restart of the primary on {node} failed: {answer.error}"
+                reply(control.ServiceOperationResult(code=Code.FAIL, text=text))
+            else:
+                reply(control.ServiceOperationResult(code=Code.SUCCESS, owner=node))
+
+        self._peers.ask_node(RestartPrimary(copy), nodeid, node, settle)
 
     def plan_operations(self, call: control.PlanOperations, reply: ReplyCallback) -> None:
         """Answer with the forecast of several operations in sequence."""

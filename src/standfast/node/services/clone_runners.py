@@ -132,6 +132,13 @@ class CopyRunner(ServiceRunner):
         async with self._lock:
             return await super().run_side_call(context, call)
 
+    async def restart_server(self, context: WalkContext, call: RunAgent) -> AgentOutcome | None:
+        """Like `run_side_call`, but without status checks, which would take the server's exit for a failure."""
+        async with self._lock, self._monitor.pause(CHECK_GRACE_S, context.cancel):
+            outcome = await super().run_side_call(context, call)
+        self._check_promotable()
+        return outcome
+
     def cancel_replicate(self) -> None:
         """Terminate `replicate`, if it is running."""
         if self._replicate_cancel is not None and not self._replicate_cancel.done():

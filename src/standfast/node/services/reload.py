@@ -1,7 +1,10 @@
-"""Runs the agent action `reload-server` for a service on this node. A failed reload is not a failure of the service."""
+"""Runs the agent actions `reload-server` and `restart-server` on this node. Only a status check fails the service."""
+
+from msgspec.structs import replace
 
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.conf.instances import get_configured_name
+from standfast.ids import ServiceName
 from standfast.node.agents.executor import AgentOutcome
 from standfast.node.agents.output import extract_last_line
 from standfast.node.services.all_services import LocalServiceManager
@@ -9,26 +12,32 @@ from standfast.resources.agent_call import UNIMPLEMENTED, AgentOperation, descri
 from standfast.resources.builtin import DECLARATIONS
 from standfast.resources.order import start_order
 from standfast.resources.resource import ResourceNode, iter_subtree
+from standfast.resources.roles import list_promotable
 from standfast.resources.walk import RunAgent, make_step
 from standfast.services.state.record import ServiceState
 from standfast.wire.control.reload import (
     RELOAD_S_MAX,
+    RESTART_S_MAX,
     ReloadOutcome,
     ReloadServers,
     ResourceReload,
+    RestartPrimary,
     ServersReloaded,
 )
 from standfast.wire.health import decode_agent_message
 
 _ACTION = AgentOperation.RELOAD_SERVER
+_BUSY = ServersReloaded(error="another operation is in progress; repeat the command after: standfast wait")
 
 
 async def reload_servers(
-    services: LocalServiceManager, participant: Participant, call: ReloadServers
+    services: LocalServiceManager, participant: Participant, call: ReloadServers | RestartPrimary
 ) -> ServersReloaded:
-    """Reload the started resources in start order, up to the first failure."""
-    if refusal := _explain_refusal(participant, call):
+    """Reload the started resources in start order, up to the first failure, or restart a primary."""
+    if refusal := _explain_refusal(participant, call.service):
         return ServersReloaded(error=f"{refusal}; see: standfast status")
+    if isinstance(call, RestartPrimary):
+        return await _restart_primary(services, call.service)
     runner, tree = services.get_runner(call.service), services.definitions.get_tree(call.service)
     # A running tree that an earlier release has stored does not have the action.
     configured = iter_subtree(tree.root) if tree is not None and tree.root is not None else ()
@@ -36,9 +45,7 @@ async def reload_servers(
     results = []
     with runner.permit_side_calls(RELOAD_S_MAX) as context:
         if context is None:
-            return ServersReloaded(
-                error="another operation is in progress; repeat the command after: standfast wait"
-            )
+            return _BUSY
         for node in filter(runner.tree.has_started, start_order(context.root)):
             name, agent_call = f"{node.type}:{node.name}", make_step(node, _ACTION).call
             if node.type not in reloadable:
@@ -49,7 +56,10 @@ async def reload_servers(
                 results.append(ResourceReload(name, ReloadOutcome.PLANNED))
             else:
                 result = ResourceReload(
-                    name, *_judge_outcome(agent_call, await runner.run_side_call(context, agent_call))
+                    name,
+                    *_judge_outcome(
+                        agent_call, await runner.run_side_call(context, agent_call), RELOAD_S_MAX
+                    ),
                 )
                 results.append(result)
                 if result.outcome is ReloadOutcome.FAILED:
@@ -59,13 +69,28 @@ async def reload_servers(
     return ServersReloaded(tuple(results))
 
 
-def _explain_refusal(participant: Participant, call: ReloadServers) -> str:
+async def _restart_primary(services: LocalServiceManager, copy: ServiceName) -> ServersReloaded:
+    runner = services.get_copy_runner(get_configured_name(copy))
+    with runner.permit_side_calls(RESTART_S_MAX) as context:
+        if context is None:
+            return _BUSY
+        for node in list_promotable(context.root):
+            # A running tree that an earlier release has stored does not declare the action.
+            call = make_step(node, AgentOperation.RESTART_SERVER).call
+            outcome = await runner.restart_server(context, replace(call, timeout_s=int(RESTART_S_MAX)))
+            result, text = _judge_outcome(call, outcome, RESTART_S_MAX)
+            if result is not ReloadOutcome.RELOADED:
+                return ServersReloaded(error=text)
+    return ServersReloaded()
+
+
+def _explain_refusal(participant: Participant, service: ServiceName) -> str:
     state = participant.session.state
     if state is not None and state.maintenance is not None:
         return "the cluster is in maintenance mode"
     if state is None or not compute_permission(participant).may_act:
         return "the node is not an active member"
-    record = state.service(call.service)
+    record = state.service(service)
     if (
         record is None
         or record.owner != participant.session.me.nodeid
@@ -81,11 +106,11 @@ def _may_be_server(node: ResourceNode) -> bool:
     return agent is None or (agent.module.startswith(("servers.", "guests.")) and not agent.is_auxiliary)
 
 
-def _judge_outcome(call: RunAgent, outcome: AgentOutcome | None) -> tuple[ReloadOutcome, str]:
+def _judge_outcome(call: RunAgent, outcome: AgentOutcome | None, limit_s: float) -> tuple[ReloadOutcome, str]:
     if outcome is None or outcome.cancelled:
         return (
             ReloadOutcome.FAILED,
-            f"a recovery or another operation interrupted it, or it took over {RELOAD_S_MAX:.0f} s; see: standfast status",
+            f"a recovery or another operation interrupted it, or it took over {limit_s:.0f} s; see: standfast status",
         )
     if outcome.timed_out:
         return ReloadOutcome.FAILED, f"the agent {describe_result(call.agent, None, call.timeout_s)}"

@@ -251,7 +251,11 @@ def _finish_enable(request: ServiceRequest, copies: CopySet, decide: Decide) -> 
 
 
 def _restart_next_copy(request: ServiceRequest, copies: CopySet, decide: Decide) -> AddSteps | Answer | None:
-    """Restart the started copies one at a time, stalled secondaries first and primaries last, until one fails."""
+    """Restart the started copies one at a time, stalled secondaries first and primaries last, until one fails.
+
+    A primary whose demotion could lose data is left out. The answer then names its node, on which the daemon that
+    has received the request restarts the server in place.
+    """
     if failure := next(_iter_failures(request), None):
         text = f"{failure.text or failure.code.name.lower()}; the remaining copies were not restarted"
         return answer_request(request, failure.code, _attribute(failure.service, text))
@@ -281,6 +285,8 @@ def _restart_next_copy(request: ServiceRequest, copies: CopySet, decide: Decide)
             text = f"it does not {copies.recovery_verb}{effect}: {copies.describe_stall(stalled)}"
             return answer_request(request, Code.FAIL, _attribute(stalled.name, text))
         return None
+    if len(remaining) == 1 and remaining[0].name in copies.context.in_place_copies:
+        return answer_request(request, Code.SUCCESS, NO_REASON, remaining[0].owner)
     return _add_steps(request, remaining[:1]) or _summarize(request)
 
 

@@ -54,6 +54,7 @@ class SchedulerContext(Struct, frozen=True, kw_only=True):
     unmovable: frozenset[ServiceName] = frozenset()  # after a stop, they or a dependent would await a fencing
     node_obstacles: Mapping[NodeId, Reason] = {}  # why a node can start nothing
     fallback_copies: Mapping[ServiceName, str] = {}  # why each runs with earlier configuration files
+    in_place_copies: frozenset[ServiceName] = frozenset()  # promoted copies whose demotion could lose data
     unserving_copies: Mapping[
         ServiceName, str
     ] = {}  # why a copy's own endpoint fails; "" while it may warm up

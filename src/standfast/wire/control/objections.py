@@ -12,6 +12,7 @@ class Objection(Struct, frozen=True):
 
     service: str
     text: str
+    is_sole_copy: bool = False  # no other node has complete data
 
     def describe(self, node: str) -> str:
         """Return the objection as a sentence about `node`."""

@@ -1,4 +1,4 @@
-"""Making the servers of a running service reread their configuration files, with the agent action `reload-server`."""
+"""Reloading or restarting the servers of a service that stays started: the actions reload-server and restart-server."""
 
 from enum import StrEnum
 
@@ -9,6 +9,8 @@ from standfast.ids import ServiceName
 RELOAD_S_MAX = 60.0  # for all agents of an instance together
 RELOAD_NODE_S_MAX = RELOAD_S_MAX + 15  # how long a daemon waits for another node's answer
 RELOAD_CALL_S_MAX = RELOAD_NODE_S_MAX + 5  # how long a command waits for its daemon
+RESTART_S_MAX = 600.0  # includes a checkpoint, during which the server still serves
+RESTART_NODE_S_MAX = RESTART_S_MAX + 15
 
 
 class ReloadServers(Struct, frozen=True, tag="reload-servers", kw_only=True):
@@ -17,6 +19,12 @@ class ReloadServers(Struct, frozen=True, tag="reload-servers", kw_only=True):
     service: ServiceName
     nodename: str
     plan: bool = False
+
+
+class RestartPrimary(Struct, frozen=True, tag="restart-primary"):
+    """Restart the server of a promoted copy, which keeps its role. Only a daemon asks this, for a rolling restart."""
+
+    service: ServiceName
 
 
 class ReloadOutcome(StrEnum):
@@ -37,7 +45,7 @@ class ResourceReload(Struct, frozen=True):
 
 
 class ServersReloaded(Struct, frozen=True, tag="servers-reloaded"):
-    """The answer to ReloadServers. `error` says why it was refused or did not complete."""
+    """The answer to ReloadServers and RestartPrimary. `error` says why it was refused or did not complete."""
 
     resources: tuple[ResourceReload, ...] = ()
     error: str = ""
