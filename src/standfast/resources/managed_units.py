@@ -7,7 +7,6 @@ own unit is left alone.
 
 import re
 from collections.abc import Mapping
-from pathlib import PurePosixPath
 
 from msgspec import Struct
 
@@ -84,9 +83,9 @@ def find_own_unit(kind: str, parameters: Mapping[str, str]) -> str | None:
     """Return the unit through which a resource runs, if any. systemd runs an init script as the unit of its name."""
     if kind in {"systemd", "nginx"} and parameters.get("unit", "").strip():
         return normalize_unit_name(parameters["unit"])
-    script = PurePosixPath(parameters.get("file", ""))
-    if kind == "script" and str(script.parent) in {"/etc/init.d", "/etc/rc.d/init.d"}:
-        return f"{script.name.removesuffix('.sh')}.service"
+    directory, _, name = parameters.get("file", "").rpartition("/")
+    if kind == "script" and directory in {"/etc/init.d", "/etc/rc.d/init.d"}:
+        return f"{name.removesuffix('.sh')}.service"
     return None
 
 
