@@ -377,7 +377,14 @@ def test_edits_without_a_reload_survive_a_switchover(template: Path) -> None:
 
 @pytest.mark.parametrize("layout", ["debian", "redhat"])
 def test_crashed_primary_that_is_started_manually_acknowledges_no_commit(template: Path, layout: str) -> None:
-    with open_copies(template, 1, layout) as (a,):
+    def restore_stock_config(copy: Copy) -> None:
+        """Red Hat's file is that of initdb, which includes nothing."""
+        if layout == "redhat":
+            file = copy.config / "postgresql.conf"
+            file.write_text(file.read_text().replace("include_dir = 'conf.d'\n", ""))
+            shutil.rmtree(copy.config / "conf.d")
+
+    with open_copies(template, 1, layout, prepare=restore_stock_config) as (a,):
         control = f"{a.bindir}/pg_ctl", f"-D{a.data}", f"-l{a.folder}/log"
         options = f"-o-p15432 -h{a.node} --config_file={a.config}/postgresql.conf"
         run_as_postgres(*control, "stop", "-mimmediate")

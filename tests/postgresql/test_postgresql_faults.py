@@ -425,6 +425,7 @@ def test_restored_copy_has_a_new_data_id_and_another_database_is_untouched(pair:
     b.call("stop")
     shutil.rmtree(b.data)
     run_initdb(b.data)
+    shutil.copytree(b.data / "base/1", b.data / "base/16384")  # as CREATE DATABASE does
     files = {path: path.stat().st_mtime_ns for path in b.data.rglob("*")}
     b.give_order(source=a.node, may_rebuild=True)
     b.call("start")

@@ -23,6 +23,7 @@ from standfast.linux.systemd import COROSYNC_UNIT, DAEMON_UNIT, Systemd
 UNIT_DIRECTORY = Path("/etc/systemd/system")
 MARK_DIRECTORY = Path("/run/standfast/units")
 GUARD = "standfast-guard.conf"
+ADOPTION_BLOCK = "standfast-replica.conf"  # blocks a PostgreSQL unit until a guard takes its place
 
 # Not a template, and no name that ends in a dash: their drop-ins apply to other units too.
 _UNIT_NAME = re.compile(r"\w[\w:.@\\-]{0,200}(?<![@-])\.[a-z]+", re.ASCII)
@@ -154,7 +155,8 @@ def _write_guards(systemd: Systemd, texts: Mapping[str, str]) -> None:
     """Make these the only guards, and reload systemd if that has changed a file."""
     present = {file.parent.stem: file.read_bytes() for file in UNIT_DIRECTORY.glob(f"*.d/{GUARD}")}
     wanted = {unit: text.encode() for unit, text in texts.items()}
-    if present == wanted:
+    blocks = [file for unit in texts if (file := UNIT_DIRECTORY / f"{unit}.d" / ADOPTION_BLOCK).exists()]
+    if present == wanted and not blocks:
         return
     try:
         for unit in present.keys() - wanted.keys():
@@ -164,5 +166,7 @@ def _write_guards(systemd: Systemd, texts: Mapping[str, str]) -> None:
         for unit, data in wanted.items() - present.items():
             (UNIT_DIRECTORY / f"{unit}.d").mkdir(exist_ok=True)
             replace_file_durably(UNIT_DIRECTORY / f"{unit}.d" / GUARD, data, mode=0o644)
+        for file in blocks:
+            file.unlink()
     finally:
         systemd.reload_units()

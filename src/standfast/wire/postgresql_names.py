@@ -5,8 +5,18 @@ import re
 
 NAME_PREFIX = "standfast_"
 
+_FIRST_USER_OID = 16384  # initdb assigns only lower object identifiers
+_LARGE_OBJECTS_OID = 2613  # pg_largeobject
+
 
 def derive_standby_name(node: str) -> str:
     """Return the slot and application name of a node. It needs no quoting, and differs for similar node names."""
     readable = re.sub("[^a-z0-9]", "_", node.lower())[:40]
     return f"{NAME_PREFIX}{readable}_{hashlib.sha256(node.encode()).hexdigest()[:8]}"
+
+
+def is_user_data_file(name: str, size: int) -> bool:
+    """Return whether a file in base, global or pg_tblspc is of a database, table or large object that a user has made."""
+    if not name.isdecimal():
+        return False
+    return int(name) >= _FIRST_USER_OID or (int(name) == _LARGE_OBJECTS_OID and size > 0)

@@ -13,6 +13,7 @@ from tests.contract.agents.postgresql_copies import (
     create_template,  # noqa: F401 - a fixture
     open_copies,
     run_as_postgres,
+    run_initdb,
 )
 
 from standfast.agents.postgresql.instance import Instance, switch_user
@@ -274,3 +275,15 @@ def test_switchover_starts_few_programs_between_two_acknowledgements(template: P
             programs = [Path(word).name for word in log.read_text().split()]
             assert "postgres" in programs
             assert len(programs) <= 5, programs
+
+
+def test_unused_database_of_a_new_node_is_replaced_without_a_reseed(template: Path) -> None:
+    with open_copies(template, layout="redhat") as (a, b):
+        b.call("stop")
+        run_initdb(b.data)
+        run_as_postgres(f"{b.bindir}/pg_ctl", "start", f"-D{b.data}", f"-l{b.folder}/log", f"-o-p15432 -h{b.node} -k{b.folder}")
+        a.query("insert into t values (1)")
+        b.call("start")
+        b.follow(a)
+        b.await_rows("1")
+        assert list(b.work.glob("discarded-*/PG_VERSION"))

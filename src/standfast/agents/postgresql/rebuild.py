@@ -36,7 +36,7 @@ from standfast.agents.postgresql.instance import (
 from standfast.agents.postgresql.observation import BUNDLE, fetch_updates, observe_source, read_newest_history
 from standfast.agents.postgresql.shared_config import install_config, list_local_includes
 from standfast.agents.postgresql.shell_commands import build_command_environment, expand_command
-from standfast.agents.postgresql.standby import describe_unknown_data
+from standfast.agents.postgresql.standby import describe_unknown_data, holds_unused_database
 from standfast.agents.postgresql.standby_files import inspect_standby
 from standfast.agents.postgresql.timelines import is_on_timeline
 from standfast.decoding import from_json
@@ -175,9 +175,9 @@ def _seed(instance: Instance) -> None:
     instance.refresh_data_id()
     previous = "previous"
     if problem := describe_unknown_data(instance):
-        if order.discard != instance.state.data_id:
+        if order.discard != instance.state.data_id and not holds_unused_database(instance):
             raise OperationError(Exit.GENERIC, problem)
-        previous = f"discarded-{order.discard}"
+        previous = f"discarded-{instance.state.data_id}"
     staged = instance.relocate(layout.locate_stage(instance, "seed"))
     configure_stage(staged)
     state = LocalState(is_rewound=is_restored, is_restored=is_restored, following=_read_following(staged))

@@ -158,6 +158,8 @@ def _plan_changes(instance: Instance, files: Mapping[str, bytes]) -> Changes:
     for name in (HBA, IDENT):
         if (text := changes[name]) is not None or name == IDENT:
             changes[name] = add_managed_lines(instance, name, text or "")
+    if main := changes[_MAIN]:
+        changes[_MAIN] = settings.include_guard(instance, main)
     changes[AUTOMATIC] = snapshots.remove_overrides(changes[AUTOMATIC] or "")
     reader = ConfigReader(instance.config.parent, offered | _rename_main(instance, changes))
     with suppress(OperationError):  # the validation reports it

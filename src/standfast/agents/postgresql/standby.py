@@ -28,7 +28,7 @@ from standfast.agents.postgresql.standby_files import inspect_standby, read_stan
 from standfast.agents.postgresql.timelines import History, Rejoin, choose_rejoin
 from standfast.agents.servers import server_process
 from standfast.linux.waiting import wait_until
-from standfast.wire.postgresql_names import derive_standby_name
+from standfast.wire.postgresql_names import derive_standby_name, is_user_data_file
 from standfast.wire.replica_agent import BRANCHES_MAX, RESEED_COMMAND, ReplicaReport, ReplicaState
 
 RETRY_S = 15.0  # pause after a failed seed or rewind, unless another node has become the primary
@@ -57,6 +57,23 @@ def describe_unknown_data(instance: Instance) -> str:
     if not identity and not instance.is_empty():
         return f"{instance.data} is neither empty nor a PostgreSQL data directory; {remedy}"
     return describe_left_recovery(instance) if has_left_recovery(instance) else ""
+
+
+def holds_unused_database(instance: Instance) -> bool:
+    """Return whether the data are another database that nobody has used, such as the one that a package creates.
+
+    After a crash, and on a standby, the WAL may hold more than the files show.
+    """
+    control = instance.read_control_file()
+    is_complete = control.is_in_production if instance.find_postmaster() else control.is_shut_down
+    if not is_complete or not instance.order.identity or instance.has_recorded_lineage():
+        return False
+    patterns = ("base/*", "base/*/*", "global/*", "pg_tblspc/*")
+    try:
+        files = (path for pattern in patterns for path in instance.data.glob(pattern))
+        return not any(is_user_data_file(path.name, path.lstat().st_size) for path in files)
+    except OSError:
+        return False
 
 
 def end_outdated_rebuild(instance: Instance, out: TextIO) -> None:
@@ -90,6 +107,8 @@ def converge_standby(instance: Instance, out: TextIO) -> ReplicaReport:
     if order.may_rebuild:
         compare_with_primary(instance)
     if problem := describe_unknown_data(instance):
+        if order.may_rebuild and holds_unused_database(instance):
+            return _begin_rebuild(instance, ReplicaState.SEEDING, out)
         return ReplicaReport(problem=problem)
     if server is None:
         return _converge_stopped(instance, out)

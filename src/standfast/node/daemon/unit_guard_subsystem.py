@@ -44,6 +44,7 @@ class UnitGuardSubsystem(Subsystem):
         self._config: ResourceManager | None = None  # what the following two were computed from
         self._guarded: dict[ServiceName, set[str]] = {}
         self._supervised: set[str] = set()
+        self._released: set[str] = set()  # no longer configured, but their guards may still be installed
         self._running: dict[ServiceName, set[str]] = {}
         self._marked = {mark: unit_guard.list_marked_units(mark) for mark in Mark}
         self._is_outdated = asyncio.Event()
@@ -72,6 +73,9 @@ class UnitGuardSubsystem(Subsystem):
             try:
                 await call_in_thread_with_timeout(install, 2 * START_S_MAX)
                 failure = ""
+                if self._released and not self._is_outdated.is_set():
+                    self._released = set()
+                    self.handle_state_change()
             except (OSError, EngineError, RuntimeError) as error:  # RuntimeError: no thread can be started
                 if failure != repr(error):
                     logger.warning("units.not-guarded", extra={"reason": str(error) or "timed out"})
@@ -83,7 +87,7 @@ class UnitGuardSubsystem(Subsystem):
         """Follow the configuration, maintenance mode and freezes."""
         if self._services.definitions.active is not self._config:
             self._load_config()
-        if self._guarded or self._marked[Mark.UNMANAGED]:
+        if self._guarded or self._released or self._marked[Mark.UNMANAGED]:
             participant = self._runtime.get_participant()
             in_maintenance = get_maintenance(participant.session) is not None
             unmanaged = (
@@ -91,7 +95,7 @@ class UnitGuardSubsystem(Subsystem):
                 for service, units in self._guarded.items()
                 if in_maintenance or is_service_frozen(participant, service)
             )
-            self._set_marks(Mark.UNMANAGED, set().union(*unmanaged))
+            self._set_marks(Mark.UNMANAGED, self._released.union(*unmanaged))
 
     async def close(self, _exit_reason: ExitReason) -> None:
         """End the permits of frozen services, because an unfreeze would not find them on a node that has left."""
@@ -120,6 +124,7 @@ class UnitGuardSubsystem(Subsystem):
                 guarded[service] = units
         self._set_marks(Mark.REPLACED, replaced)
         if (guarded, supervised) != (self._guarded, self._supervised):
+            self._released = self._released.union(*self._guarded.values()).difference(*guarded.values())
             self._guarded, self._supervised = guarded, supervised
             self._is_outdated.set()
 

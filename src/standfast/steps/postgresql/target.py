@@ -18,11 +18,10 @@ from standfast.steps.postgresql.repmgr import require_no_repmgrd
 from standfast.steps.postgresql.server import Postmaster, find_postmaster
 from standfast.steps.postgresql.units import find_server_unit, list_server_units, parse_debian_cluster
 from standfast.steps.postgresql.volumes import can_create, check_seed, check_volumes, has_entries, is_movable
+from standfast.wire.postgresql_names import is_user_data_file
 from standfast.wire.steps.postgresql_steps import NodeSetup, PostgresqlServer
 
 _SAME_DATABASE = "a copy of this database that the cluster did not make"
-_FIRST_USER_OID = 16384  # initdb assigns only lower object identifiers
-_LARGE_OBJECTS_OID = 2613  # pg_largeobject
 
 
 def check_target(server: PostgresqlServer, detached: NodeSetup | None) -> tuple[NodeSetup, bool]:
@@ -96,10 +95,8 @@ def _has_user_data(data: Path, account: ServerAccount) -> bool:
     """Return whether there is a file for any database, table, tablespace or large object that initdb did not create."""
     directories = (data / name for name in ("base", "global", "pg_tblspc"))
     listing = account.run("find", "-H", *directories, "-maxdepth", "2", "-printf", "%f %s\\n")
-    return any(
-        int(number) >= _FIRST_USER_OID or (int(number) == _LARGE_OBJECTS_OID and size != "0")
-        for number, size in re.findall(r"^([0-9]+) ([0-9]+)$", listing, re.MULTILINE)
-    )
+    files = re.findall(r"^([0-9]+) ([0-9]+)$", listing, re.MULTILINE)
+    return any(is_user_data_file(name, int(size)) for name, size in files)
 
 
 def _check_version(server: PostgresqlServer, account: ServerAccount) -> str:

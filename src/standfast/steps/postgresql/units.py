@@ -11,17 +11,17 @@ from pathlib import Path
 from standfast.linux.file_replacement import replace_file_durably
 from standfast.linux.process_table import read_proc_file
 from standfast.linux.systemd import Systemd, find_systemd
+from standfast.linux.unit_guard import ADOPTION_BLOCK, UNIT_DIRECTORY
 from standfast.wire.steps.postgresql_steps import PostgresqlServer
 
-_UNIT_DIRECTORY = Path("/etc/systemd/system")
 _UNIT_NAME = r"\w[\w:.@\\-]*\.service"
 _DEBIAN_CONFIG = re.compile(r"/etc/postgresql/([0-9]+)/([\w.-]+)/postgresql\.conf")
 _DEBIAN_WRAPPER = "postgresql.service"  # starts every server whose start.conf says "auto"
-_DROP_IN = "standfast-replica.conf"
+
 _DROP_IN_TEXT = f"""\
 # Standfast runs this server. The unit is skipped, even as a dependency, while this file exists.
 [Unit]
-ConditionPathExists=!{_UNIT_DIRECTORY}/%n.d/{_DROP_IN}
+ConditionPathExists=!{UNIT_DIRECTORY}/%n.d/{ADOPTION_BLOCK}
 """
 
 
@@ -73,15 +73,15 @@ def block_units(systemd: Systemd, units: Sequence[str], *, spares_children: bool
     """
     text = _DROP_IN_TEXT + ("[Service]\nKillMode=process\n" if spares_children else "")
     for unit in units:
-        (directory := _UNIT_DIRECTORY / f"{unit}.d").mkdir(exist_ok=True)
-        replace_file_durably(directory / _DROP_IN, text.encode(), mode=0o644)
+        (directory := UNIT_DIRECTORY / f"{unit}.d").mkdir(exist_ok=True)
+        replace_file_durably(directory / ADOPTION_BLOCK, text.encode(), mode=0o644)
     systemd.reload_units()
 
 
 def unblock_units(systemd: Systemd, units: Sequence[str]) -> None:
     """Undo `block_units`."""
     for unit in units:
-        (_UNIT_DIRECTORY / f"{unit}.d" / _DROP_IN).unlink(missing_ok=True)
+        (UNIT_DIRECTORY / f"{unit}.d" / ADOPTION_BLOCK).unlink(missing_ok=True)
         with suppress(OSError):  # it may hold other drop-ins
-            (_UNIT_DIRECTORY / f"{unit}.d").rmdir()
+            (UNIT_DIRECTORY / f"{unit}.d").rmdir()
     systemd.reload_units()
