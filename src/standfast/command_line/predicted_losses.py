@@ -128,7 +128,7 @@ def find_config_losses(ask: _Ask, plan: Plan) -> tuple[Loss, ...]:
         for step in plan.services
         if is_primary(name := ServiceName(step.service)) and step.before
     ]
-    losses = [*_iter_failing_starts(plan), *list_forecast_losses(moves)]
+    losses = [*plan.losses, *_iter_failing_starts(plan), *list_forecast_losses(moves)]
     # A successor that is itself changed is exempt: the change may be its repair, and a rolling change awaits its check.
     changed = {step.service for step in plan.services}
     switchovers = [

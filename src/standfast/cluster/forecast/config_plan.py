@@ -39,6 +39,7 @@ from standfast.services.scheduler.targets import is_stuck
 from standfast.services.state.handover import Handovers
 from standfast.services.state.record import ServiceRecord, ServiceState, is_guest
 from standfast.services.state.sorted_records import find_by_name
+from standfast.wire.accepted_loss import Loss
 from standfast.wire.control.config_plan import IN_TRANSITION, ROLLING_ORDER, Dependent, Plan, ServicePlan
 from standfast.wire.protocol_versions import IN_PLACE_SINCE
 from standfast.wire.reasons import ReasonCode
@@ -74,7 +75,26 @@ def build_config_plan(state: ClusterState, forecast: RequestForecast, *, version
         refusals=(forecast.obstacle,) if forecast.obstacle else (),
         needs=(*_list_manual_steps(state, forecast, renames), *deferred.values()),
         decisions=tuple(plan_decisions(state, forecast.after.config)),
+        losses=tuple(_iter_unguarded_guests(state, forecast.after)),
     )
+
+
+def _iter_unguarded_guests(state: ClusterState, after: ClusterState) -> Iterator[Loss]:
+    """Yield each guest that is added while a node is offline.
+
+    That node boots with its old cluster.conf, and so lets libvirt start the guest, which then corrupts its disks.
+    """
+    old = {node.nodeid for node in state.config.nodes}
+    offline = [
+        node.name for node in after.config.nodes if node.nodeid in old and not state.member(node.nodeid)
+    ]
+    for service in after.config.rm.services if offline else ():
+        if is_guest(service.name) and state.service(service.name) is None:
+            yield Loss(
+                service.name,
+                f"{service.name} may run twice, because libvirt can start it when {_abbreviate_names(offline)} boots "
+                "with the old configuration",
+            )
 
 
 def _iter_deferred_copies(after: ClusterState) -> Iterator[tuple[str, str]]:

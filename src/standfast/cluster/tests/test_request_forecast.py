@@ -67,6 +67,15 @@ def test_guest_migrates_or_runs_on_where_a_service_would_be_stopped() -> None:
     assert (plan.services[0].outage_ms, plan.needs) == (0, ())
 
 
+def test_guest_that_is_added_while_a_node_is_offline_needs_a_force() -> None:
+    state = known_after("service vm:guest1", "begin", "leave 3")
+    assert [loss.text for loss in planned(state, "add=vm:new").losses] == [
+        "vm:new may run twice, because libvirt can start it when node3 boots with the old configuration"
+    ]
+    assert planned(state, "add=web").losses == ()
+    assert planned(known_after("begin"), "add=vm:new").losses == ()
+
+
 def test_service_that_cannot_start_without_another_one_is_said_to_stay_stopped() -> None:
     story = ("service db", "service web depend=db depend_mode=soft", "begin", "ask -d db by=1")
     plan = planned(known_after(*story), "without=2")
