@@ -205,8 +205,7 @@ def redact_agent_output(text: str, arguments: Arguments, element: str) -> str:
 def redact_findings(findings: Iterable[Finding], document: Document) -> tuple[Finding, ...]:
     """Return the findings with every secret of the document hidden where their words quote it."""
     findings = tuple(findings)
-    quotes = any(quote in finding.text + finding.brief for finding in findings for quote in "\"'")
-    hidden = collect_secrets(document) if quotes else frozenset[str]()
+    hidden = collect_secrets(document) if findings else frozenset[str]()
     return tuple(
         structs.replace(
             finding,
@@ -221,7 +220,7 @@ def _redact_quoted_secrets(text: str, hidden: frozenset[str]) -> str:
     """Hide what stands between two quotes and is a secret, which may have quotes in it."""
     quotes = [at for at, character in enumerate(text) if character in "\"'"]
     if len(quotes) > QUOTES_MAX:
-        return redact_value(f"{text[: quotes[0] + 1]}{HIDDEN}{text[quotes[-1] :]}")
+        return _redact_known_secrets(f"{text[: quotes[0] + 1]}{HIDDEN}{text[quotes[-1] :]}", hidden)
     shown, done = "", 0
     for at in quotes:
         ends = (end for end in reversed(quotes) if end > at >= done and text[at] == text[end])
@@ -229,7 +228,24 @@ def _redact_quoted_secrets(text: str, hidden: frozenset[str]) -> str:
         if end is not None:
             shown += text[done : at + 1] + HIDDEN
             done = end
-    return redact_value(shown + text[done:])
+    return _redact_known_secrets(shown + text[done:], hidden)
+
+
+def _redact_known_secrets(text: str, hidden: frozenset[str]) -> str:
+    """Hide the secrets inside the values that a message quotes, wholly or in part.
+
+    The message's own words can look like a secret too, as in "config set token=". They are none of `hidden`, and stay.
+    """
+
+    def mask(found: str) -> str:
+        # A match can reach beyond the value, into the message's closing quote and its remedy.
+        beginning = re.split(r'…|\.\.\.|"', found, maxsplit=1)[0]
+        lengths = [len(secret) for secret in hidden if found.startswith(secret)]
+        lengths += [len(beginning) for secret in hidden if secret.startswith(beginning)]
+        length = max(lengths, default=0)
+        return HIDDEN + _redact_known_secrets(found[length:], hidden) if length else found
+
+    return _mask_embedded_secrets(text, "", mask)
 
 
 def _redact_xml_node(node: Node) -> Node:

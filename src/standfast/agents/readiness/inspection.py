@@ -346,8 +346,8 @@ class Inspection:
     def _add_finding(self, readiness: Readiness, cause: str, remedy: str, kind: str = "") -> None:
         resource = self.resource
         cause, remedy = (
-            _make_printable(redact_value(redact_agent_output(text, resource.parameters, resource.type)))
-            for text in (cause, remedy)
+            _make_printable(redact_agent_output(text, resource.parameters, resource.type))
+            for text in (redact_value(cause), remedy)  # only a cause quotes other programs and their files
         )
         name = resource.type and f"{resource.type}:{resource.name}"
         self.findings.setdefault(

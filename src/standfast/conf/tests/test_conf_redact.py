@@ -109,6 +109,25 @@ def test_secrets_of_a_document_are_collected() -> None:
     assert collect_secrets(parse("f", b'<a key="1"><b passwd="2" password=""/></a>')) == {"1", "2"}
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        'first run "standfast config set token=" or "standfast config set stall_tolerance="',
+        "set it with: standfast fence device set bmc password=VALUE",
+    ],
+)
+def test_remedy_that_resembles_a_secret_is_kept(text: str) -> None:
+    findings = (warning(NOWHERE, "I52", text),)
+    assert redact_findings(findings, parse("f", b'<a passwd="b0gus"/>')) == findings
+
+
+@pytest.mark.parametrize("quoted", ["app --password=b0gus -v", "app --password=b0gus", "app --password=b0g…"])
+def test_finding_does_not_quote_a_secret_inside_a_value(quoted: str) -> None:
+    document = parse("f", b'<a command="app --password=b0gus -v"/>')
+    (finding,) = redact_findings((warning(NOWHERE, "I52", f'cannot run "{quoted}"; fix it'),), document)
+    assert ("b0g" in finding.text, finding.text.endswith("; fix it")) == (False, True)
+
+
 def test_findings_do_not_quote_secrets() -> None:
     document = parse("f", b'<a passwd="b0gus"/>')
     assert redact_findings((warning(NOWHERE, "I52", 'x: unknown value "b0gus" ignored'),), document) == (

@@ -6,7 +6,7 @@ import re
 import shlex
 from collections.abc import Callable
 from contextvars import ContextVar
-from itertools import pairwise
+from itertools import groupby, pairwise
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -30,6 +30,8 @@ ASKED_BY_CHARS_MAX = 200
 UNSET_LOGIN_UID = 2**32 - 1  # the loginuid of a process outside any login session
 
 _SUBCOMMANDS = {get_module_name(f"standfast {word}"): word for word in ("up", "down")}  # also run with -m
+_EMPTY_SETTING = re.compile(r"[\w.]+=")  # as in: standfast config set token=
+# Only those who may read the configuration see a command line, and they may not see its passwords.
 _redact = make_redactor(())  # redacts by pattern only, because the actual secrets are unknown here
 
 current_caller: ContextVar[Callable[[], Requester]] = ContextVar("asking", default=Requester)
@@ -77,7 +79,10 @@ def _read_command_line(process: Path) -> str:
     if argv[0] in _SUBCOMMANDS:
         argv = ["standfast", _SUBCOMMANDS[argv[0]], *argv[1:]]
     hidden = [Path(argv[0]).name, *(_quote_argument(_redact_argument(a, b)) for a, b in pairwise(argv))]
-    return collapse_to_line(_redact(" ".join(hidden)), COMMAND_CHARS_MAX)
+    # The word after a setting without a value is not its value.
+    runs = groupby(hidden, key=lambda word: bool(_EMPTY_SETTING.fullmatch(word)))
+    parts = (" ".join(words) if is_empty else _redact(" ".join(words)) for is_empty, words in runs)
+    return collapse_to_line(" ".join(parts), COMMAND_CHARS_MAX)
 
 
 def _quote_argument(argument: str) -> str:
@@ -92,8 +97,8 @@ def _quote_argument(argument: str) -> str:
 
 def _redact_argument(before: str, argument: str) -> str:
     """Redact an argument that may be a password: the value of a password option, or the text after `passwd=`."""
-    key, sign, _ = argument.partition("=")
-    if sign and "passw" in key.lower():
+    key, _, value = argument.partition("=")
+    if value and "passw" in key.lower():
         return f"{key}=***"
     return (
         "***"

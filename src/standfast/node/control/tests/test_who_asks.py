@@ -24,6 +24,10 @@ WAIT = "import sys; print('ready', flush=True); sys.stdin.read()"
         (["community=very geheim", "--secret", "it's geheim", "x"], " x"),
         (["ipmitool", "-Pgeheim$", "command=$app --secret 'very geheim'", "x"], " x"),
         (["--password", "geheim", "-p", "geheim", "x"], "--password *** -p *** x"),
+        (
+            ["token=", "stall_tolerance=3s", "password=", "passwd=geheim"],
+            "token= stall_tolerance=3s password= passwd=***",
+        ),
         (["passwd=geheim", "login=anna"], "passwd=*** login=anna"),
         (["--secret", "geheim", "community=geheim", "name=ipmi"], "--secret **** community=**** name=ipmi"),
     ],
