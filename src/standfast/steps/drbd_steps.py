@@ -51,7 +51,7 @@ def run_step(step: InspectMirrorDisk | CreateMirror | RemoveMirror) -> StepResul
     with _lock_resources():
         if isinstance(step, RemoveMirror):
             return StepResult(changed=_remove_mirror(step.mirror))
-        _create_mirror(step.mirror)
+        _create_mirror(step.mirror, step.secret)
     return StepResult(changed=True)
 
 
@@ -67,17 +67,18 @@ def _lock_resources() -> Iterator[None]:
         os.close(descriptor)
 
 
-def render_resource(mirror: Mirror, program: str, *, is_drbd_9: bool) -> str:
+def render_resource(mirror: Mirror, secret: str, program: str, *, is_drbd_9: bool) -> str:
     """Return the resource file. `program` is the path of the standfast command."""
     aliases = [f"{host.hostname}={host.node}" for host in mirror.hosts if host.hostname != host.node]
     fencing = "fencing resource-and-stonith;"
+    net = f'protocol C; cram-hmac-alg sha256; shared-secret "{secret}";' if secret else "protocol C;"
     lines = [
         f"device minor {mirror.minor};",
         "meta-disk internal;",
         *(
-            (f"net {{ protocol C; {fencing} }}", "options { auto-promote no; }")
+            (f"net {{ {net} {fencing} }}", "options { auto-promote no; }")
             if is_drbd_9
-            else ("net { protocol C; }", f"disk {{ {fencing} }}")
+            else (f"net {{ {net} }}", f"disk {{ {fencing} }}")
         ),
         f'handlers {{ fence-peer "{" ".join((program, HANDLER_SUBCOMMAND, *aliases))}"; }}',
     ]
@@ -156,13 +157,13 @@ def _require_unused_name(name: str) -> Mapping[str, DrbdConfig]:
     return configs
 
 
-def _create_mirror(mirror: Mirror) -> None:
+def _create_mirror(mirror: Mirror, secret: str) -> None:
     name, host = mirror.name, _find_own_host(mirror)
     _require_unused_name(name)
     require_suitable_disk(host.disk, min_size=MIN_SIZES[mirror.fstype])
     program = shutil.which("standfast", path=f"{AGENT_PATH}:/usr/local/bin:{Path(sys.executable).parent}")
-    text = render_resource(mirror, program or "/usr/bin/standfast", is_drbd_9=_is_drbd_9())
-    replace_file_durably(_locate_resource_file(name), text.encode(), mode=0o644)
+    text = render_resource(mirror, secret, program or "/usr/bin/standfast", is_drbd_9=_is_drbd_9())
+    replace_file_durably(_locate_resource_file(name), text.encode(), mode=0o600)
     _run("drbdadm", "create-md", "--force", name)
     if host != mirror.hosts[0]:
         return

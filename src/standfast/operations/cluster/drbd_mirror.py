@@ -25,6 +25,7 @@ from standfast.wire.steps.drbd_steps import (
     RemoveMirror,
 )
 
+SECRET_BYTES = 24
 CREATE_S_MAX = 1800.0  # includes mkfs on a large disk, for which a rollback also waits
 
 
@@ -92,10 +93,11 @@ class MirrorDisks(Struct, frozen=True, kw_only=True):
             if self.name not in list_services(context.coordinator.read_config()):
                 access.map(nodes, lambda node: access.run_step(node, RemoveMirror(mirror), CREATE_S_MAX))
 
+        secret = secrets.token_hex(SECRET_BYTES)  # not in the plan, which is displayed
         with undo_on_failure(context, "removing the DRBD resource", remove_mirror):
             for node in nodes:  # in turn: if both see the same disk, the second finds that it is not empty
                 context.reporter.report(f"{node}: preparing {plan.disks[node]}")
-                access.run_step(node, CreateMirror(mirror), CREATE_S_MAX)
+                access.run_step(node, CreateMirror(mirror, secret), CREATE_S_MAX)
             context.coordinator.submit(self._make_edit(mirror))
         wait_for_standbys(context, self.name, self._list_dependents())
         return ClusterResult(plan.summary)

@@ -58,9 +58,13 @@ class InspectMirrorDisk(Struct, frozen=True, tag="inspect-mirror", forbid_unknow
 
 
 class CreateMirror(Struct, frozen=True, tag="create-mirror", forbid_unknown_fields=True):
-    """Write the resource file and the metadata. The first host also becomes UpToDate, and creates the file system."""
+    """Write the resource file and the metadata. The first host also becomes UpToDate, and creates the file system.
+
+    With `secret`, the hosts authenticate each other. Release 0.4.0 sends none, and refuses a step that has one.
+    """
 
     mirror: Mirror
+    secret: Annotated[str, Meta(pattern=r"\A[0-9a-f]{0,62}\Z")] = ""  # DRBD takes up to 63 characters
 
 
 class RemoveMirror(Struct, frozen=True, tag="remove-mirror", forbid_unknown_fields=True):
