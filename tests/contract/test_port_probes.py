@@ -50,7 +50,18 @@ def test_tcp_port_is_reported_only_in_the_blocked_direction(link, verdict):
     first, second = (result.port for result in run_on_both(link, PORT))
     assert (first.unreachable, second.unreachable) == (NODES[1:], ())
     assert first.remedy == "open 5405/udp and 5405/tcp in every firewall between the nodes"
-    assert "nft insert rule inet filter input tcp dport 5405 accept" in second.remedy
+    assert "input 'ip saddr { 10.1.4.201, 10.1.4.202 }' tcp dport 5405 accept" in second.remedy
+
+
+def test_printed_rules_admit_only_nodes_and_a_new_node_is_told_how_to_get_in(link, tmp_path):
+    conf = tmp_path / "cluster.conf"
+    conf.write_text(render_initial_conf("shop", ("10.1.4.203", NODES[1])))  # the first node is a stranger
+    rules = f"{STEP[0]} cluster ports --nftables {conf} | nft -f -"
+    link.peer.run("sh", "-ec", rules).check_returncode()
+    assert run_on_both(link, PORT)[0].port.unreachable == NODES[1:]
+    (problem,) = list_link_problems(dict(zip(NODES, run_on_both(link, LINKS), strict=True)))
+    link.peer.run("sh", "-ec", problem.partition("run there: ")[2]).check_returncode()
+    assert [result.port.unreachable for result in run_on_both(link, PORT)] == [(), ()]
 
 
 NFT = "nft 'table inet filter {{ chain {0} {{ type filter hook {0} priority 0; {1}; }}; }}'"

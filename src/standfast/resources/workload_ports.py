@@ -6,7 +6,7 @@ Source: libvirt's qemu.conf (migration_port_min) and "Remote support"; rpc.mount
 import re
 from collections.abc import Iterator, Mapping
 
-from standfast.conf.corosync.ports import Port, Protocol
+from standfast.conf.corosync.ports import Port, Protocol, Sources
 from standfast.conf.model import Cluster, walk_resources
 from standfast.conf.storage import iscsi
 from standfast.resources.agent import is_true
@@ -65,7 +65,8 @@ def _iter_resources(cluster: Cluster) -> Iterator[tuple[str, dict[str, str]]]:
 def _iter_resource_ports(kind: str, values: Mapping[str, str]) -> Iterator[Port]:
     match kind:
         case "postgresql-replica":
-            yield from _build_ports(values.get("port") or "5432", "PostgreSQL replication and clients")
+            port = values.get("port") or "5432"
+            yield from _build_ports(port, "PostgreSQL replication and clients", sources=Sources.ANY)
             yield from _build_ports(
                 values.get("health_port", ""), "PostgreSQL health checks", "load balancers"
             )
@@ -78,11 +79,15 @@ def _iter_resource_ports(kind: str, values: Mapping[str, str]) -> Iterator[Port]
         case iscsi.EXPORT:
             port = iscsi.normalize_portal(values.get("portal", "")).rpartition(":")[2]
             initiators = re.split(r"[\s,]+", values.get("initiators") or iscsi.CLUSTER_INITIATORS)
-            yield from _build_ports(
-                port, "iSCSI", "" if iscsi.CLUSTER_INITIATORS in initiators else "initiators"
-            )
+            asked_by = "" if iscsi.CLUSTER_INITIATORS in initiators else "initiators"
+            yield from _build_ports(port, "iSCSI", asked_by, sources=Sources.NODES)
+        case "ocf.heartbeat.galera":
+            yield from _build_ports("4444 4567 4568", "Galera replication and state transfer")
+            yield from _build_ports("3306", "Galera, by default", _CLIENTS)
         case "lvs-sync":
-            yield from _build_ports("8848", "IPVS synchronization, to 224.0.0.81", "", (Protocol.UDP,))
+            yield from _build_ports(
+                "8848", "IPVS synchronization, to 224.0.0.81", "", (Protocol.UDP,), Sources.NODES
+            )
         case "lvs":
             protocol = Protocol.UDP if values.get("protocol") == "udp" else Protocol.TCP
             yield from _build_ports(values.get("port", ""), "load balancer", _CLIENTS, (protocol,))
@@ -94,9 +99,16 @@ def _iter_resource_ports(kind: str, values: Mapping[str, str]) -> Iterator[Port]
 def _iter_migration_ports(values: Mapping[str, str]) -> Iterator[Port]:
     uri = re.match(r"\w+(?:\+(\w+))?://[^/]*?(?::([0-9]+))?(?:/|$)", values.get("migration_uri", ""))
     transport, port = (uri[1] or "tls", uri[2]) if uri else ("ssh", "")
-    yield from _build_ports(port or _LIBVIRT_PORTS.get(transport, ""), "libvirt, control of migrations")
+    port = port or _LIBVIRT_PORTS.get(transport, "")
+    yield from _build_ports(port, "libvirt, control of migrations", sources=Sources.NODES)
     if not is_true(values.get("tunnelled", "")):
-        yield Port(port=49152, last_port=49215, protocol=Protocol.TCP, use="libvirt, live migration")
+        yield Port(
+            port=49152,
+            last_port=49215,
+            protocol=Protocol.TCP,
+            use="libvirt, live migration",
+            sources=Sources.NODES,
+        )
 
 
 def _iter_endpoint_ports(cluster: Cluster) -> Iterator[Port]:
@@ -110,15 +122,26 @@ def _iter_endpoint_ports(cluster: Cluster) -> Iterator[Port]:
                 host = None if address.host in own else address.host
                 asked_by = "" if endpoint.observers or host else _CLIENTS
                 use = "endpoint checks and clients"
-                yield Port(port=address.port, protocol=Protocol.TCP, host=host, asked_by=asked_by, use=use)
+                yield Port(
+                    port=address.port,
+                    protocol=Protocol.TCP,
+                    host=host,
+                    asked_by=asked_by,
+                    use=use,
+                    sources=Sources.ANY,
+                )
 
 
 def _build_ports(
-    numbers: str, use: str, asked_by: str = "", protocols: tuple[Protocol, ...] = (Protocol.TCP,)
+    numbers: str,
+    use: str,
+    asked_by: str = "",
+    protocols: tuple[Protocol, ...] = (Protocol.TCP,),
+    sources: Sources = Sources.NODES_ONLY,
 ) -> list[Port]:
     """Return the ports in a list of numbers. Invalid ones are omitted; `standfast config check` reports them."""
     return [
-        Port(port=int(number), protocol=protocol, asked_by=asked_by, use=use)
+        Port(port=int(number), protocol=protocol, asked_by=asked_by, use=use, sources=sources)
         for number in numbers.split()
         if re.fullmatch("[0-9]{1,5}", number) and 0 < int(number) <= PORT_MAX
         for protocol in protocols

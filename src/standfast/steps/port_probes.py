@@ -4,7 +4,7 @@ import errno
 import select
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 
 from standfast.conf.corosync.ports import list_link_ports, list_required_ports
@@ -12,6 +12,7 @@ from standfast.conf.load import load_cluster
 from standfast.conf.model import Cluster
 from standfast.conf.own_node import require_own_node
 from standfast.errors import RefusedError
+from standfast.ids import NodeId
 from standfast.linux.firewall import suggest_opening
 from standfast.linux.tcp_ports import find_connection_errors
 from standfast.linux.waiting import pause
@@ -73,12 +74,15 @@ def _probe_links(step: ProbeLinks) -> PortFacts | None:
                     if data == _PROBE:
                         ready[0].sendto(_REPLY, source)
     needed, own = _list_node_ports(cluster), addresses[me.nodeid][0]
+    nodes = _list_addresses(addresses)
     if silent and me in peers:
         sources = ", ".join(f"{name} on port {ports[endpoint]}/udp" for (endpoint, _), name in silent.items())
-        remedy = suggest_opening(needed, own, ("input", "output") if forbidden else ("input",))
+        remedy = suggest_opening(needed, own, nodes, ("input", "output") if forbidden else ("input",))
         raise RefusedError(f"no packets arrive from {sources}; {remedy}", code="nodes-unfit")
     return (
-        PortFacts(tuple(sorted(forbidden)), suggest_opening(needed, own, ("output",))) if forbidden else None
+        PortFacts(tuple(sorted(forbidden)), suggest_opening(needed, own, nodes, ("output",)))
+        if forbidden
+        else None
     )
 
 
@@ -109,7 +113,15 @@ def _probe_port(step: ProbePort) -> PortFacts:
     names = (name for name, address in zip(step.peers, others, strict=True) if address in unreached)
     # A stateful firewall passes the UDP test, because it takes each peer's probe for a reply. So open those ports too.
     tested, needed = f"{step.port}/tcp", _list_node_ports(cluster)
-    return PortFacts(tuple(names), suggest_opening(needed if tested in needed else [tested], own))
+    if tested in needed:
+        return PortFacts(tuple(names), suggest_opening(needed, own, _list_addresses(links)))
+    return PortFacts(
+        tuple(names), suggest_opening([tested], own, ())
+    )  # a workload's, which its clients use too
+
+
+def _list_addresses(links: Mapping[NodeId, Sequence[str]]) -> list[str]:
+    return list(dict.fromkeys(address for addresses in links.values() for address in addresses))
 
 
 def _list_node_ports(cluster: Cluster) -> list[str]:

@@ -2,8 +2,10 @@
 
 import io
 import os
+import re
 import shutil
 import subprocess
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -39,11 +41,18 @@ def ports(example: Path, form: str) -> tuple[int, str, str]:
     """Run the command; return its exit status and what it wrote."""
     out, err = io.StringIO(), io.StringIO()
     option = [] if form == "table" else [f"--{form}"]
-    return (
-        dispatch_command("standfast ports", [*option, str(example)], out, err),
-        out.getvalue(),
-        err.getvalue(),
-    )
+    with tempfile.NamedTemporaryFile("w", encoding="utf-8") as file:
+        file.write(add_addresses(example.read_text(encoding="utf-8")))
+        file.flush()
+        status = dispatch_command("standfast ports", [*option, file.name], out, err)
+    return status, out.getvalue(), err.getvalue()
+
+
+def add_addresses(conf: str) -> str:
+    """Give each node an address, and replace each altname by one, so that no name needs a lookup."""
+    conf = re.sub(r'nodeid="(\d)"', r'\g<0> address="10.1.4.20\1"', conf)
+    numbers = iter(range(1, 10))
+    return re.sub(r'<altname name="[^"]*"', lambda _: f'<altname name="10.1.5.20{next(numbers)}"', conf)
 
 
 def run_nft(rules: Path, *more: str) -> subprocess.CompletedProcess[str]:
@@ -96,7 +105,7 @@ def test_real_nft_takes_the_rules_on_a_machine_without_a_firewall(
     rules = tmp_path / "ports.nft"
     rules.write_text(ports(EXAMPLES[name], "nftables")[1], encoding="utf-8")
     loaded = run_nft(empty, str(rules))
-    assert (loaded.returncode, loaded.stdout.count(" accept comment ")) == (
+    assert (loaded.returncode, loaded.stdout.count(" comment ")) == (
         0,
         rules.read_text(encoding="utf-8").count("insert rule"),
     ), loaded.stderr
@@ -112,7 +121,7 @@ def test_rules_come_before_those_that_drop(empty: Path, tmp_path: Path) -> None:
     assert "type filter hook input priority filter; policy drop;" in words
     drop = next(number for number, line in enumerate(words) if line.endswith(" drop"))
     accepted = {line for line in words[:drop] if " accept " in line}
-    assert accepted == {
+    assert {line.partition(" } ")[2] for line in accepted} == {
         'udp dport 6809 accept comment "corosync, link 0"',
         'udp dport 6815 accept comment "corosync, link 1"',
         'tcp dport 6809 accept comment "standfastd, queried by rejoining nodes"',

@@ -19,6 +19,14 @@ class Protocol(StrEnum):
     SCTP = "sctp"
 
 
+class Sources(StrEnum):
+    """From where a firewall should admit a port between the nodes."""
+
+    NODES_ONLY = "nodes-only"  # from the nodes' known addresses, and from no other
+    NODES = "nodes"  # from the nodes, which may also use addresses that cluster.conf does not name
+    ANY = "any"  # clients use the port too
+
+
 class Port(Struct, frozen=True, kw_only=True):
     """A port that must be open on `host`, or between all nodes if `host` is None.
 
@@ -31,6 +39,7 @@ class Port(Struct, frozen=True, kw_only=True):
     asked_by: str = ""
     use: str
     last_port: int | UnsetType = UNSET  # of a range
+    sources: Sources = Sources.NODES_ONLY  # unless it has a `host` or `asked_by`
 
     @property
     def numbers(self) -> str:

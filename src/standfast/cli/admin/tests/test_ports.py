@@ -7,7 +7,10 @@ import pytest
 
 from standfast.cli import standfast
 
-VALID = '<cluster name="c" config_version="1"><clusternodes><clusternode name="a" nodeid="1"/></clusternodes></cluster>\n'
+VALID = (
+    '<cluster name="c" config_version="1">'
+    '<clusternodes><clusternode name="10.1.4.201" nodeid="1"/></clusternodes></cluster>\n'
+)
 
 
 def run_ports(*argv: str) -> tuple[int, str, str]:
@@ -69,6 +72,21 @@ def test_wrong_usage_is_told_and_exits_255(argv: tuple[str, ...], words: str) ->
     assert (status, out, words in err, "usage: standfast ports" in err) == (255, "", True, True)
 
 
+@pytest.mark.parametrize("form", ["--nftables", "--firewalld"])
+def test_no_rules_are_printed_if_they_would_lack_a_node(tmp_path: Path, form: str) -> None:
+    file = tmp_path / "cluster.conf"
+    file.write_text(VALID.replace("10.1.4.201", "localhost"), encoding="utf-8")
+    status, out, err = run_ports(form, str(file))
+    assert (status, out, '"localhost" has no address that other nodes can reach' in err) == (1, "", True)
+
+
+def test_rules_for_migration_drop_no_ssh(tmp_path: Path) -> None:
+    file = tmp_path / "cluster.conf"
+    file.write_text(VALID.replace("</cluster>", '<rm><vm name="v"/></rm></cluster>'), encoding="utf-8")
+    rules = run_ports("--nftables", str(file))[1]
+    assert ("dport 22 accept" in rules, "dport 22 drop" in rules) == (True, False)
+
+
 def test_help_is_printed() -> None:
     status, out, err = run_ports("--help")
     assert (status, "--nftables" in out, err) == (0, True, "")
@@ -88,17 +106,22 @@ def test_port_of_the_metrics_is_there_only_for_who_asks(valid: str, form: tuple[
             '<postgresql-replica name="p" port="x" health_port="8008"/>',
             "# For load balancers: tcp dport 8008",
         ),
-        ('<vm name="v"/>', "input tcp dport 49152-49215 accept"),
-        ('<vm name="v" migration_uri="qemu://%s/system"/>', "input tcp dport 16514 accept"),
-        ('<vm name="v" migration_uri="qemu+ssh://root@%s:2222/system"/>', "input tcp dport 2222 accept"),
+        ('<vm name="v"/>', "{ 10.1.4.201 } tcp dport 49152-49215 accept"),
+        ('<vm name="v" migration_uri="qemu://%s/system"/>', "{ 10.1.4.201 } tcp dport 16514 accept"),
+        (
+            '<vm name="v" migration_uri="qemu+ssh://root@%s:2222/system"/>',
+            "{ 10.1.4.201 } tcp dport 2222 accept",
+        ),
         ('<nfsserver name="n" statdport="662"/>', "# For NFSv3 clients: udp dport 662"),
-        ('<iscsi-export name="i" portal="10.0.0.1"/>', "input tcp dport 3260 accept"),
+        ('<iscsi-export name="i" portal="10.0.0.1"/>', "{ 10.1.4.201 } tcp dport 3260 accept"),
         (
             '<ip address="10.0.0.1/24"/><endpoint name="e" url="https://10.0.0.1/"/>',
             "input tcp dport 443 accept",
         ),
         ('<endpoint name="e" tcp="shop.example:81"/>', "# On shop.example: tcp dport 81"),
-        ('<drbd name="d" resource="r0"/>', "input tcp dport 7789 accept"),
+        ('<drbd name="d" resource="r0"/>', "{ 10.1.4.201, 192.168.9.1 } tcp dport 7789 accept"),
+        ('<drbd name="d" resource="r0"/>', '"lo" tcp dport 7789 drop'),
+        ('<ocf.heartbeat.galera name="g"/>', '"lo" tcp dport 4567 drop'),
         ('<drbd name="d" resource="r1"/>', 'the port of DRBD resource "r1" is unknown here'),
     ],
 )
@@ -107,7 +130,7 @@ def test_ports_of_workloads_are_listed(
 ) -> None:
     file, drbdadm = tmp_path / "cluster.conf", tmp_path / "drbdadm"
     file.write_text(VALID.replace("</cluster>", f'<rm><service name="s">{resource}</service></rm></cluster>'))
-    dump = '<config><resource name="r0"><host name="a"><address port="7789"/></host></resource></config>'
+    dump = '<config><resource name="r0"><host name="a"><address port="7789">192.168.9.1</address></host></resource></config>'
     drbdadm.write_text(f"#!/bin/sh\necho '{dump}'\n")
     drbdadm.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
