@@ -74,6 +74,6 @@ def test_stop_fails_in_time_and_names_a_server_that_does_not_respond(node: Node,
     node.run_script(f"nft '{chain}; add rule ip cut in tcp sport {port} drop'")
     status, text = node.run_agent(entry, "stop", timeout_s=20)
     node.run_script("nft delete table ip cut")
-    assert (status, "/data does not respond" in text) == (1, True), text
+    assert (status, "/data does not respond" in text) == (150, True), text
     node.require(entry, "stop")
     assert not node.succeeds(f"findmnt /mnt/{protocol}")

@@ -6,6 +6,7 @@ The rules are:
 - It may use the whole stop timeout, unless `shutdown_wait` is shorter. An unresponsive server, or the remaining
   processes of one whose main process has exited, get at most FAILED_S.
 - It is then killed, and the operator is warned. With `kill="no"` it keeps running and the stop fails.
+- A process that is still in uninterruptible sleep KILL_S_MAX after SIGKILL blocks the stop, and the daemon is told.
 - Processes are checked twice before any signal, which is sent through a pidfd because PIDs can be reused.
 
 Source: pidfd_send_signal(2); systemd.kill(5), whose order of signals this is.
@@ -16,7 +17,7 @@ import os
 import select
 import signal
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from typing import TextIO
 
@@ -34,10 +35,11 @@ from standfast.linux.process_table import (
     ProcessToStop,
     choose_stop_signal,
     describe_processes,
+    is_unkillable,
     read_start_time,
 )
 from standfast.linux.waiting import pause
-from standfast.wire.agent_calls import WAITING
+from standfast.wire.agent_calls import BLOCKED, WAITING
 
 FAILED_S = 20.0  # exit timeout for the processes of a resource that has already failed
 KILL_S_MAX = 10.0  # how long the kernel may take to end killed processes
@@ -53,6 +55,13 @@ FindBlockers = Callable[[], tuple[ProcessToStop, ...]]
 
 RecheckBlockers = Callable[[tuple[ProcessToStop, ...]], tuple[ProcessToStop, ...]]
 """Returns those of the given processes that still block. A second full scan would miss brief users."""
+
+
+def report_unkillable(out: TextIO, pids: Iterable[int]) -> bool:
+    """Return whether one of these killed processes hangs in the kernel, and if so tell the daemon."""
+    if is_blocked := any(map(is_unkillable, pids)):
+        log_line(out, BLOCKED)
+    return is_blocked
 
 
 class ProcessStopper:
@@ -85,6 +94,7 @@ class ProcessStopper:
         self._asked: set[tuple[int, str | None]] = set()
         self._hurried: set[tuple[int, str | None]] = set()
         self._killed: set[tuple[int, str | None]] = set()
+        self._killable_at = now  # when a blocking process was last seen that a signal could still end
         self._held_s = held_s
         self._seen_at = now  # when a blocking process was last seen
         self._pause_s = _POLL_S_MIN
@@ -136,6 +146,11 @@ class ProcessStopper:
         now = time.monotonic()
         processes = tuple(process for process, _ in users)
         fresh = [user for user in users if _get_pid_and_start_time(user[0]) not in self._asked]
+        if fresh or not all(is_unkillable(process.pid) for process in processes):
+            self._killable_at = now
+        if now >= self._killable_at + KILL_S_MAX:  # also if an earlier stop has killed them
+            log_line(self._out, BLOCKED)
+            raise OperationError(Exit.STILL_HERE, _describe_survivors(processes))
         if fresh and now < self._give_up_at:
             self._send_stop_signal(fresh)
         elif now < self._kill_at:
@@ -162,6 +177,7 @@ class ProcessStopper:
         elif now < self._give_up_at:
             self._kill(users)
         else:
+            report_unkillable(self._out, (process.pid for process in processes))
             raise OperationError(Exit.STILL_HERE, self._explain_failed_kill(processes))
         steps = (t for t in (self._hurry_at, self._kill_at, self._give_up_at) if t > now)
         _await_any_process_exit(
@@ -171,7 +187,7 @@ class ProcessStopper:
     def _explain_failed_kill(self, processes: tuple[ProcessToStop, ...]) -> str:
         stubborn = [process for process in processes if _get_pid_and_start_time(process) in self._killed]
         if stubborn:
-            return f"{describe_processes(stubborn)} did not exit after SIGKILL; see the kernel log: dmesg"
+            return _describe_survivors(stubborn)
         return (
             f"new processes keep appearing, most recently {describe_processes(processes)}; stop whatever "
             "starts them"
@@ -205,6 +221,10 @@ class ProcessStopper:
             with suppress(ProcessLookupError):
                 signal_pidfd(descriptor, number)
                 signal_pidfd(descriptor, signal.SIGCONT)  # a suspended process handles no signals
+
+
+def _describe_survivors(processes: Sequence[ProcessToStop]) -> str:
+    return f"{describe_processes(processes)} did not exit after SIGKILL; see the kernel log: dmesg"
 
 
 def _open_blocker_pidfds(

@@ -53,7 +53,7 @@ from standfast.cluster.proposal import (
 from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.replication.feature_level import find_required_feature_level
 from standfast.cluster.rollout.rollout_drain import propose_undrain_for_outage
-from standfast.cluster.services.blocked_services import find_blocked_service
+from standfast.cluster.services.blocked_services import find_blocked_service, find_blocked_stop
 from standfast.cluster.services.endpoint_recovery import propose_endpoint_recovery
 from standfast.cluster.services.failback_delay import find_next_failback_ms
 from standfast.cluster.services.probation_end import find_next_probation_end_ms, list_stable_instances
@@ -163,7 +163,11 @@ def decide(
         with DefectBoundary(_DECIDING):
             proposals += (*_cancel_blocked_leaves(state), *_propose_vote_removals(state))
     with DefectBoundary("deciding whether a service requires a fencing"):
-        proposals += propose_fence_on_failed_stop(state) or _propose_fence_on_impairment(state)
+        proposals += (
+            propose_fence_on_failed_stop(state)
+            or _propose_fence_on_blocked_stop(state)
+            or _propose_fence_on_impairment(state)
+        )
     proposals += propose_distribution_end(state, now_ms)
     with DefectBoundary(SCHEDULING):
         context = (services or update_context_cache(state, now_ms)).situation
@@ -526,6 +530,15 @@ def propose_fence_on_failed_stop(state: ClusterState) -> tuple[Kill | Stop, ...]
             why = f"it has already had {caused.node} fenced" if caused else "its node cannot be fenced"
             return (recover_without_fencing(record, member.nodeid, why),)
     return ()
+
+
+def _propose_fence_on_blocked_stop(state: ClusterState) -> tuple[Kill, ...]:
+    """Return the decision to fence a node on which hung storage or an unkillable process prevents a failover."""
+    if (blocked := find_blocked_stop(state)) is None:
+        return ()
+    name, member = blocked
+    because = ReasonCode.HARD_RECOVERY(service=name)
+    return (Kill(request="", nodeid=member.nodeid, incarnation=member.incarnation, because=because),)
 
 
 def _propose_fence_on_impairment(state: ClusterState) -> tuple[Kill, ...]:

@@ -158,6 +158,7 @@ def record_work_result(
     runs: bool = False,
     unchanged: bool = False,
     is_withdrawn: bool = False,
+    is_blocked: bool = False,
 ) -> NodeWork:
     """Record that an operation on a service has finished or was abandoned.
 
@@ -180,7 +181,15 @@ def record_work_result(
         case _:
             return own_work
     done = replace(
-        work, phase=phase, text=text, warning="", took_ms=took_ms, failure=None, given_up=False, slow=""
+        work,
+        phase=phase,
+        text=text,
+        warning="",
+        took_ms=took_ms,
+        failure=None,
+        given_up=False,
+        slow="",
+        is_blocked=is_blocked,
     )
     if work.phase is Phase.CHANGING:
         done = replace(done, unchanged=unchanged)

@@ -586,6 +586,7 @@ def apply_work_event(own_work: NodeWork, event: WorkEvent, local_ms: int) -> Nod
                 runs=event.runs,
                 unchanged=event.unchanged,
                 is_withdrawn=event.is_withdrawn,
+                is_blocked=event.is_blocked,
             )
         case Survey():
             return node_work.record_survey(own_work, event)

@@ -75,6 +75,7 @@ class WorkEnded(Struct, frozen=True, tag=True, kw_only=True):
     runs: bool = False  # the service is running here after a migration or a probe
     unchanged: bool = False  # a change was skipped because the new definition cannot be loaded here
     is_withdrawn: bool = False  # a start was undone without a failure, and no resource runs
+    is_blocked: bool = False  # a stop has failed because storage hangs or a process cannot be killed
     agent_failure: AgentFailure | None = None  # the call that `text` quotes
 
 

@@ -43,7 +43,11 @@ from standfast.cluster.roles.role_work import add_unannounced_plan, apply_role_r
 from standfast.cluster.services.agent_failures import attach_agent_failure
 from standfast.cluster.services.service_order import LocalOrder, OrderGate, get_dependency_graph
 from standfast.cluster.services.services_to_reconcile import ServiceComparison, compare_services
-from standfast.cluster.services.stop_retries import report_second_instance, retry_failed_stop
+from standfast.cluster.services.stop_retries import (
+    report_blocked_stop,
+    report_second_instance,
+    retry_failed_stop,
+)
 from standfast.cluster.services.unreported_failures import report_stopped_failure
 from standfast.cluster.state import ClusterState, Member, MemberStatus, is_epoch_durable, is_vacating
 from standfast.cluster.storage.dlm_use import may_hold_dlm_locks
@@ -443,6 +447,7 @@ def _reconcile_services(
             wanted = reconcile_service(record, work, me, may_start=False, must_stop="")
         if work.is_retry_due and allowed.may_act and (wanted is None or isinstance(wanted, CleanupFailed)):
             wanted = retry_failed_stop(record, work, state, me) or wanted
+        wanted = wanted or report_blocked_stop(record, work, me, protocol)
         wanted = _adjust_for_cluster(wanted, record, state, member, order.own_work)
         wanted = report_stopped_failure(wanted, work, state)
         step: ServiceTask | ServiceFact | BarrierFact | None = gate.filter_step(record, work, wanted)

@@ -21,6 +21,7 @@ class Mount(Struct, frozen=True, kw_only=True):
     kind: str
     source: str
     options: frozenset[str]
+    parent: str = ""  # the `id` of the mount on which it is mounted
 
 
 def parse_mounts(text: str) -> tuple[Mount, ...]:
@@ -35,6 +36,7 @@ def parse_mounts(text: str) -> tuple[Mount, ...]:
         found.append(
             Mount(
                 id=fields[0],
+                parent=fields[1],
                 device=fields[2],
                 root=_decode_octal_escapes(fields[3]),
                 point=_decode_octal_escapes(fields[4]),

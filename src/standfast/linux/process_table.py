@@ -146,6 +146,15 @@ def is_signal_pending(pid: int, number: int) -> bool:
     return False
 
 
+def is_unkillable(pid: int) -> bool:
+    """Whether a process has been sent SIGKILL, and one of its threads is in uninterruptible sleep."""
+    with suppress(OSError):
+        if is_signal_pending(pid, signal.SIGKILL):
+            threads = (read_process_stat(int(name)) for name in os.listdir(f"/proc/{pid}/task"))  # noqa: PTH208
+            return any(thread is not None and thread.state == "D" for thread in threads)
+    return False
+
+
 def _read_file(path: str) -> bytes:
     """Read a file without a file object, which would triple the cost of scanning all processes."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)

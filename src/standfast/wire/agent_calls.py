@@ -50,6 +50,8 @@ SHORTAGES = frozenset((errno.EAGAIN, errno.EMFILE, errno.ENFILE, errno.ENOMEM)) 
 WARNING = "warning: "  # prefix of agent output that is shown even if the operation succeeds
 WAITING = "waiting for "  # prefix of agent output that is shown while the agent still runs
 FULL_DISK = "servers that write there cannot go on"  # the daemon recognizes this line of agent output
+BLOCKED = "only a reset of this node can end this stop"
+"""The line of a built-in agent whose stop fails because storage hangs, or because a process survives SIGKILL."""
 STOP_PROCESSING = 99  # exit status with which an event script skips the remaining scripts
 PACKET_BYTES_MAX = 64 * 1024  # longest record; an environment must fit
 ADDRESSES_VARIABLE = "STANDFAST_ADDRESSES"  # the service's IP addresses, separated by spaces
@@ -59,6 +61,8 @@ MEMBERS_VARIABLE = "STANDFAST_MEMBERS"  # for a pointer: the members' names, sep
 MAY_REPAIR_VARIABLE = "STANDFAST_MAY_REPAIR"  # for a pointer: "1" if the call has the permission of a start
 PRECAUTION_VARIABLE = "STANDFAST_PRECAUTION"
 """Set to 1 for the stop of a resource that the cluster has not started, or tried to start, on this node."""
+SPARED_VARIABLE = "STANDFAST_PROGRAM_LEFT"
+"""Set to 1 for the stop of a file system if an earlier stop of its service has left a program running."""
 START_DEPTH_VARIABLE = "STANDFAST_START_DEPTH"
 """For the start of a resource with a disabled monitor: the depth of its deepest enabled one, or -1."""
 TARGET_VARIABLE = "STANDFAST_TARGET"  # gives a resource agent the node to migrate to

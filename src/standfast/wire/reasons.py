@@ -244,7 +244,7 @@ class ReasonCode(Enum):
     FENCED_MANUALLY = "an operator fenced it from {node}"
     FENCE_DRILL = "an operator ran a fencing drill from {node}"
     FENCED_ON_FAIL = "on_fail=fence applies to {service}, which failed there"
-    HARD_RECOVERY = "it could not stop {service}, which has hardrecovery set"
+    HARD_RECOVERY = "it could not stop {service}"
     FENCE_RETRY_DELAY = "fencing failed; the retry delay begins"
     CHECK_REQUESTED = "an operator asked for it"
     NOT_A_VICTIM = "{node} is not waiting to be fenced"

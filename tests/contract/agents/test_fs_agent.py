@@ -14,7 +14,13 @@ from tests.contract.agents.fork_server import ForkServer, fork_server
 from tests.processes.agents.disks import MAKERS, disk
 
 from standfast.linux.block_device import is_in_use
-from standfast.wire.agent_calls import DEADLINE_VARIABLE, FULL_DISK, RunAgent
+from standfast.wire.agent_calls import (
+    DEADLINE_VARIABLE,
+    FULL_DISK,
+    PRECAUTION_VARIABLE,
+    SPARED_VARIABLE,
+    RunAgent,
+)
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")
 
@@ -30,6 +36,7 @@ class View:
         self._server = server
         self._folder = folder
         self.given_s = 10.0  # how long the daemon lets an agent run
+        self.variables: dict[str, str] = {}  # that the daemon adds to the environment
 
     def command(self, *words: str) -> list[str]:
         """The words that run a command in this view."""
@@ -46,6 +53,7 @@ class View:
             "PATH": os.environ["PATH"],
             "STANDFAST_PREFIX": str(self._folder),
             DEADLINE_VARIABLE: str(time.monotonic() + self.given_s),
+            **self.variables,
         }
         run = RunAgent(id=1, agent=name, operation=operation, environment=tuple(environment.items()))
         _, exited, text = self._server.run(run)
@@ -123,15 +131,14 @@ def test_btrfs_on_two_disks_is_known_by_either_and_by_its_uuid(
         assert site.fs("stop")[0] == 0
 
 
-def test_busy_file_system_is_unmounted_by_force_only(site: Site) -> None:
+def test_busy_file_system_is_unmounted_unless_force_unmount_is_off(site: Site) -> None:
     site.fs("start")
     with site.user() as pid:
-        status, text = site.fs("stop")
+        status, text = site.fs("stop", force_unmount="0")
         assert status == 150
         assert text.count(f"waiting for sleep (process {pid}) to exit") == 1
         assert f"it is used by sleep (process {pid})" in text
-        assert 'set force_unmount="1"' in text
-        assert site.fs("stop", force_unmount="yes")[0] == 0
+        assert site.fs("stop")[0] == 0
     assert site.fs("status")[0] == 7
 
 
@@ -152,7 +159,7 @@ def test_file_system_waits_without_force_for_a_program_that_ends_by_itself(site:
     site.view.given_s = 60
     site.fs("start")
     with site.user("echo there; exec sleep 4"):
-        assert site.fs("stop")[0] == 0
+        assert site.fs("stop", force_unmount="0")[0] == 0
 
 
 def test_file_system_that_is_used_again_and_again_is_unmounted_by_force(site: Site) -> None:
@@ -192,14 +199,14 @@ def test_device_that_stays_mounted_elsewhere_is_not_let_go(site: Site) -> None:
     ) as container:
         assert container.stdout
         assert container.stdout.readline() == "there\n"
-        status, text = site.fs("stop")
+        status, text = site.fs("stop", force_unmount="0")
         container.communicate("end\n")
         assert (status, f"or unmount it with: nsenter -m -t {container.pid} umount " in text) == (
             150,
             True,
         )
     site.fs("start")
-    assert site.fs("stop")[0] == 0
+    assert site.fs("stop", force_unmount="0")[0] == 0
 
 
 @pytest.mark.parametrize("again", [("{device}",), ("--bind", "{point}")])
@@ -213,11 +220,11 @@ def test_device_that_is_mounted_twice_is_let_go_when_it_is_mounted_nowhere(
     subprocess.run(site.view.command("mount", *words, str(other)), check=True)
     told = f"{site.device} is still mounted on {other} of {NODE}; unmount it there with: umount {other}\n"
     for _ in range(2):
-        status, text = site.fs("stop")
+        status, text = site.fs("stop", force_unmount="0")
         assert (status, text.endswith(told)) == (150, True)
     assert site.fs("start")[0] == 1
-    assert site.fs("stop")[0] == 150
-    assert site.fs("stop", force_unmount="1") == (0, f"{other} unmounted\n")
+    assert site.fs("stop", force_unmount="0")[0] == 150
+    assert site.fs("stop") == (0, f"{other} unmounted\n")
 
 
 @pytest.mark.parametrize(("directory", "survives"), [("/", True), (".", False)])
@@ -227,7 +234,7 @@ def test_forced_stop_unmounts_in_a_container_and_terminates_only_users(
     site.fs("start")
     script = f"mount -m -t tmpfs none nested; cd {directory}; echo there; exec sleep 1000"
     with site.user(f"exec unshare --mount sh -ec '{script}'") as pid:
-        status, text = site.fs("stop", force_unmount="1")
+        status, text = site.fs("stop")
         assert (status, is_in_use(site.device), Path(f"/proc/{pid}/exe").exists()) == (0, False, survives), (
             text
         )
@@ -264,9 +271,37 @@ def test_what_is_mounted_below_is_named_and_goes_first_by_force(site: Site) -> N
     for name in ("below", "below/deeper"):
         words = site.view.command("mount", "-m", "-t", "tmpfs", "another", f"{site.point}/{name}")
         subprocess.run(words, check=True)
-    status, text = site.fs("stop")
+    status, text = site.fs("stop", force_unmount="0")
     assert (status, text.endswith(f"first: umount {site.point}/below/deeper\n")) == (150, True)
-    assert site.fs("stop", force_unmount="1")[0] == 0
+    assert site.fs("stop")[0] == 0
+
+
+def test_user_of_a_nested_mount_is_terminated_only_by_an_explicit_force_unmount(site: Site) -> None:
+    site.view.given_s = 3
+    site.fs("start")
+    subprocess.run(
+        site.view.command("mount", "-m", "-t", "tmpfs", "another", f"{site.point}/below"), check=True
+    )
+    with site.user("cd below; echo there; exec sleep 1000") as pid:
+        assert (site.fs("stop")[0], Path(f"/proc/{pid}/exe").exists()) == (150, True)
+        assert site.fs("stop", force_unmount="1")[0] == 0
+
+
+def test_mount_that_the_file_system_hides_is_left_alone(site: Site) -> None:
+    subprocess.run(site.view.command("mount", "-m", "-t", "tmpfs", "own", f"{site.point}/hidden"), check=True)
+    with site.user("cd hidden; echo there; exec sleep 1000") as pid:
+        site.fs("start")
+        assert (site.fs("stop")[0], Path(f"/proc/{pid}/exe").exists()) == (0, True)
+
+
+@pytest.mark.parametrize("variable", [PRECAUTION_VARIABLE, SPARED_VARIABLE])
+def test_default_spares_users_of_a_manual_mount_and_a_program_that_may_not_be_killed(
+    site: Site, variable: str
+) -> None:
+    site.view.given_s, site.view.variables = 3, {variable: "1"}
+    subprocess.run(site.view.command("mount", "-m", site.device, str(site.point)), check=True)
+    with site.user() as pid:
+        assert (site.fs("stop")[0], Path(f"/proc/{pid}/exe").exists()) == (150, True)
 
 
 def test_device_whose_name_is_gone_is_still_known(site: Site) -> None:
@@ -277,22 +312,22 @@ def test_device_whose_name_is_gone_is_still_known(site: Site) -> None:
     subprocess.run(site.view.command("mount", site.device, str(other)), check=True)
     name.unlink()
     for _ in range(2):
-        assert site.fs("stop", device=str(name))[0] == 150
+        assert site.fs("stop", force_unmount="0", device=str(name))[0] == 150
     subprocess.run(site.view.command("umount", str(other)), check=True)
-    assert site.fs("stop", device=str(name)) == (0, "")
+    assert site.fs("stop", force_unmount="0", device=str(name)) == (0, "")
 
 
 def test_device_that_was_unmounted_lazily_is_let_go_when_nobody_uses_it(site: Site) -> None:
     site.fs("start")
     with site.user() as pid:
         subprocess.run(site.view.command("umount", "--lazy", str(site.point)), check=True)
-        status, text = site.fs("stop")
+        status, text = site.fs("stop", force_unmount="0")
         if Path("/proc/self/ns/pid").stat().st_ino != HOST_PID_NAMESPACE:  # as under ./run fresh
             assert status == 0  # in a container, the holder could be another node on the same kernel
             return
         assert (status, f"is still in use on {NODE} by sleep (process {pid})" in text) == (150, True)
         assert site.fs("start")[0] == 1
-        assert site.fs("stop", force_unmount="1")[0] == 0
+        assert site.fs("stop")[0] == 0
 
 
 def test_file_system_of_somebody_else_is_left_alone(site: Site) -> None:
@@ -378,8 +413,8 @@ def test_users_of_a_bound_folder_are_ended_and_no_others(tmp_path: Path) -> None
         )
         assert view.agent("process", "start", **inside)[0] == 0
         assert view.agent("process", "start", **outside)[0] == 0
-        assert view.agent("bind-mount", "stop", **places)[0] == 1
-        assert view.agent("bind-mount", "stop", force_unmount="1", **places)[0] == 0
+        assert view.agent("bind-mount", "stop", force_unmount="0", **places)[0] == 1
+        assert view.agent("bind-mount", "stop", **places)[0] == 0
         assert view.agent("process", "status", **inside)[0] == 7
         assert view.agent("process", "status", **outside)[0] == 0
 

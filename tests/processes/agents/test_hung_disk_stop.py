@@ -53,7 +53,7 @@ def test_stop_on_a_hung_disk_fails_with_a_remedy_and_succeeds_after_the_repair(t
 
             stopped = await run_fs_agent(node, "stop", device)
 
-            assert stopped.exit_code == STILL_HERE
+            assert (stopped.exit_code, stopped.is_blocked) == (STILL_HERE, True)
             assert stopped.output.endswith("or fail over with: standfast fence node vapp1\n")
             assert node.agency.hung.describe_for_service(ServiceName("db"))
             disk.recover("vapp1")

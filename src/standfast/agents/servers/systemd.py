@@ -36,8 +36,9 @@ from standfast.agents.contract import (
     time_left_s,
     warn,
 )
-from standfast.agents.program_stop import FAILED_S, ProcessStopper
+from standfast.agents.program_stop import FAILED_S, KILL_S_MAX, ProcessStopper, report_unkillable
 from standfast.agents.programs import (
+    ProgramTimeoutError,
     run_systemctl,
     run_systemctl_checked,
     summarize_failure,
@@ -431,7 +432,14 @@ def _stop_unit(env: Mapping[str, str], out: TextIO, unit: str, found: Mapping[st
             raise OperationError(Exit.STILL_HERE, f"{text}; stop it, then disable and enable the service")
         warn(out, f"{unit} on {os.uname().nodename} did not exit within {wait_s:.0f} s {lost}")
         run_systemctl("kill", "--signal=KILL", "--", unit)
-        ended = _change_unit_state(env, "stop", unit, _DOWN)
+        try:
+            ended = _change_unit_state(env, "stop", unit, _DOWN, KILL_S_MAX)
+        except ProgramTimeoutError:
+            group = found.get("ControlGroup", "")
+            if group and report_unkillable(out, list_unit_pids(group)):
+                text = f"{unit} did not exit after SIGKILL; see the kernel log: dmesg"
+                raise OperationError(Exit.STILL_HERE, text) from None
+            ended = _change_unit_state(env, "stop", unit, _DOWN)
     state, trouble = ended
     if state not in _DOWN:
         raise OperationError(Exit.GENERIC, f"{unit} failed to stop and is {state}: {trouble}")

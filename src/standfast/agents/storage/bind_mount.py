@@ -6,7 +6,12 @@ from typing import TextIO
 
 from standfast.agents import contract
 from standfast.agents.storage import mounts
-from standfast.agents.storage.unmounting import mark_boot_mount_managed, refuse_unmounting_boot_mount, unmount
+from standfast.agents.storage.unmounting import (
+    mark_boot_mount_managed,
+    refuse_unmounting_boot_mount,
+    should_force_unmount,
+    unmount,
+)
 from standfast.linux.mount_table import Mount
 from standfast.this_machine.own_configuration import set_marker
 from standfast.wire.paths import quote_file_name
@@ -53,7 +58,7 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
             contract.log_line(out, f"{there.source} on {point} is left alone: it is not a mount of {source}")
             return
         refuse_unmounting_boot_mount(env, there)
-        unmount(env, point, out, force=contract.is_parameter_true(env, "force_unmount"))
+        unmount(env, point, out, force=should_force_unmount(env, point))
     mark_boot_mount_managed(env, point)
 
 

@@ -1,7 +1,6 @@
 """The fs resource: a file system on a device that several nodes reach, mounted on one of them at a time."""
 
 import math
-import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TextIO
@@ -11,6 +10,7 @@ from standfast.agents.contract import (
     OperationError,
     build_agent_entry_point,
     fail_precautionary_stop,
+    get_check_depth,
     is_parameter_true,
     is_precautionary_stop,
     locate_resource_run_file,
@@ -24,13 +24,18 @@ from standfast.agents.contract import (
 from standfast.agents.nfs_common import drop_nfs_locks_and_caches
 from standfast.agents.programs import run_program, summarize_failure
 from standfast.agents.storage import disks, mounts
-from standfast.agents.storage.hung_disk import HungDiskWatch
+from standfast.agents.storage.hung_disk import check_disk_answers, watch_disk
 from standfast.agents.storage.other_mounts import unmount_everywhere
 from standfast.agents.storage.selffence import self_fence_or_fail
-from standfast.agents.storage.unmounting import mark_boot_mount_managed, refuse_unmounting_boot_mount, unmount
+from standfast.agents.storage.unmounting import (
+    mark_boot_mount_managed,
+    refuse_unmounting_boot_mount,
+    should_force_unmount,
+    unmount,
+)
 from standfast.linux.mount_table import Mount
 from standfast.linux.waiting import pause
-from standfast.wire.agent_calls import NODE_VARIABLE
+from standfast.wire.agent_calls import SPARED_VARIABLE
 
 CHECKED_KINDS = frozenset(("ext2", "vfat"))  # without a journal: checked before each mount
 MOUNT_TRIES = 3
@@ -99,15 +104,12 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
 
     A stop also runs before the first start and after a refused one, so foreign mounts are left alone.
     """
-    point, force = (
-        require_absolute_path(env, "mountpoint", "/srv/data"),
-        is_parameter_true(env, "force_unmount"),
-    )
+    point = require_absolute_path(env, "mountpoint", "/srv/data")
     there = mounts.find_mount_at(point)
     if parameter(env, "fstype") == "tmpfs":
         if there is not None and there.kind == "tmpfs":
             refuse_unmounting_boot_mount(env, there)
-            _release_nfs_and_unmount(env, point, out)
+            _release_nfs_and_unmount(env, point, out, force=should_force_unmount(env, point))
         return
     noted = disks.read_recorded_disk(_locate_disk_record(env))
     disk = noted or _find_unrecorded_disk(env, there)
@@ -124,14 +126,16 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
         log_line(out, f"{there.source} on {point} is left alone: it does not belong to this resource")
     elif there is not None and noted is None:
         refuse_unmounting_boot_mount(env, there)
+    force = should_force_unmount(env, point, has_mounted=noted is not None)
     try:
         if is_there:
-            watch = HungDiskWatch(disk.path, env.get(NODE_VARIABLE) or os.uname().nodename)
-            _release_nfs_and_unmount(env, point, out, watch.check)
+            _release_nfs_and_unmount(
+                env, point, out, force=force, watch=watch_disk(env, out, disk.path).check
+            )
         was_here = is_there or noted is not None
         if force and was_here:
             unmount_everywhere(env, disk, out)
-        wait_s = math.inf if was_here else disks.RELEASE_S
+        wait_s = math.inf if was_here and (force or not env.get(SPARED_VARIABLE)) else disks.RELEASE_S
         disks.wait_until_disk_unused(env, disk, out, force=force and was_here, wait_s=wait_s)
     except OperationError as failure:
         stays = OperationError(Exit.STILL_HERE, str(failure))
@@ -159,11 +163,11 @@ def _find_unrecorded_disk(env: Mapping[str, str], there: Mount | None) -> disks.
 
 
 def _release_nfs_and_unmount(
-    env: Mapping[str, str], point: str, out: TextIO, watch: Callable[[], None] | None = None
+    env: Mapping[str, str], point: str, out: TextIO, *, force: bool, watch: Callable[[], None] | None = None
 ) -> None:
     if is_parameter_true(env, "nfsrestart") or is_parameter_true(env, "nfslock"):
         drop_nfs_locks_and_caches(point)
-    unmount(env, point, out, force=is_parameter_true(env, "force_unmount"), watch=watch)
+    unmount(env, point, out, force=force, watch=watch)
 
 
 def _locate_disk_record(env: Mapping[str, str]) -> Path:
@@ -175,11 +179,16 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
     there = mounts.find_mount_at(point)
     if there is None:
         raise OperationError(Exit.NOT_RUNNING, f"nothing is mounted on {point}")
+    is_quick = is_parameter_true(env, "quick_status")
+    if not is_quick and get_check_depth(env) >= mounts.LIST_DEPTH:
+        disk = disks.read_recorded_disk(_locate_disk_record(env)) or disks.find_mounted_disk(there)
+        if disk is not None:
+            check_disk_answers(env, disk.path)
     if parameter(env, "fstype") != "tmpfs" and not disks.is_mount_of_disk(
         there, disks.find_disk(require_parameter(env, "device", "/dev/sdb1"), there)
     ):
         raise OperationError(Exit.NOT_RUNNING, f"{there.source} is mounted on {point}, not this device")
-    if is_parameter_true(env, "quick_status"):
+    if is_quick:
         return
     if "ro" in there.options and "ro" not in parameter(env, "options").split(","):
         raise OperationError(

@@ -1,16 +1,19 @@
 """The netfs resource: a file system of a server in the network, NFS or CIFS."""
 
+import os
 from collections.abc import Mapping
+from functools import partial
 from typing import TextIO
 
 from standfast.agents import contract
 from standfast.agents.programs import ProgramTimeoutError
 from standfast.agents.storage import mounts
+from standfast.agents.storage.hung_disk import ANSWER_S_MAX, HungStorageWatch
 from standfast.agents.storage.selffence import self_fence_or_fail
-from standfast.agents.storage.unmounting import should_keep_shared_boot_mount, unmount
+from standfast.agents.storage.unmounting import should_force_unmount, should_keep_shared_boot_mount, unmount
 
-OPTIONS = {"nfs": "sync,soft,noac", "nfs4": "sync,soft,noac", "cifs": "guest"}
-"""The default mount options by file system type."""
+OPTIONS = {"nfs": "sync,hard,noac", "nfs4": "sync,hard,noac", "cifs": "guest"}
+"""The default mount options by file system type. With `soft`, a pause of the server would fail writes."""
 
 
 def _get_fstype(env: Mapping[str, str]) -> str:
@@ -64,14 +67,23 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
         return
     if mounts.is_used_by_other_service(env, point, out) or should_keep_shared_boot_mount(env, there, out):
         return
-    force = contract.is_parameter_true(env, "force_unmount")
+    watch = HungStorageWatch(env, out, there.source, partial(os.statvfs, point))
+    # -f aborts the pending requests of every mount of this export, and one that TCP has queued may still arrive after a
+    # failover. It therefore needs an explicit force_unmount.
+    aborts = contract.is_parameter_true(env, "force_unmount") and _get_fstype(env) != "cifs"
     try:
-        # -f aborts the requests that an unresponsive server has not answered.
-        unmount(env, point, out, force=force, words=("-f",) if force and _get_fstype(env) != "cifs" else ())
+        unmount(
+            env,
+            point,
+            out,
+            force=should_force_unmount(env, point),
+            words=("-f",) if aborts else (),
+            watch=None if aborts else watch.check,
+            limit_s=ANSWER_S_MAX,
+        )
     except ProgramTimeoutError:
         # The mount may be gone already, but the kernel still sends its pending writes if the server returns.
-        text = f"{point} cannot be unmounted because {there.source} does not respond; restore the connection"
-        raise self_fence_or_fail(env, out, contract.OperationError(contract.Exit.GENERIC, text)) from None
+        raise self_fence_or_fail(env, out, watch.report_hang()) from None
     except contract.OperationError as failure:
         raise self_fence_or_fail(env, out, failure) from None
 

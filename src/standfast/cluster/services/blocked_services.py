@@ -1,4 +1,6 @@
-"""Finds the services that an impaired member keeps from working on a healthy one, and that its fencing would free."""
+"""Finds the services that a member keeps from working on a healthy one, and that its fencing would free."""
+
+from operator import attrgetter
 
 from msgspec.structs import replace
 
@@ -8,8 +10,9 @@ from standfast.cluster.impairment import (
     has_failed_disk,
     has_full_disk,
     index_impairments,
+    may_fence_impaired_node,
 )
-from standfast.cluster.modes import list_leaving_nodes
+from standfast.cluster.modes import is_managed, list_leaving_nodes
 from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
 from standfast.cluster.replicas.conditions import find_promotion_blocker
@@ -25,7 +28,9 @@ from standfast.cluster.store.store_replication import is_store_durable
 from standfast.conf.instances import get_configured_name, is_primary, make_copy_name, make_primary_name
 from standfast.conf.model import Recovery
 from standfast.conf.policy_model import ReplicationPolicy
+from standfast.ids import ServiceName
 from standfast.services.clones.primaries import find_promotion_obstacle
+from standfast.services.instance_index import index_instances
 from standfast.services.modes import is_start_wanted
 from standfast.services.scheduler.placement import (
     PlacementContext,
@@ -34,7 +39,8 @@ from standfast.services.scheduler.placement import (
     make_constraints,
 )
 from standfast.services.scheduler.scheduler_context import SchedulerContext
-from standfast.services.state.on_fail import list_hard_recovery_services
+from standfast.services.state.failed_stop import get_goal_after_failure
+from standfast.services.state.on_fail import BLOCKED_STOP, list_hard_recovery_services, may_fence_blocked_stop
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.wire.health import OverdueAction
 from standfast.wire.protocol_versions import EVACUATION_SINCE
@@ -47,16 +53,63 @@ def find_blocked_service(state: ClusterState, member: Member) -> Reason:
     return NO_REASON if because and find_missing_successor(state, member.nodeid) else because
 
 
+def find_blocked_stop(state: ClusterState) -> tuple[ServiceName, Member] | None:
+    """Return a service whose blocked stop is all that prevents its failover, and the member to fence for it."""
+    for record in filter(attrgetter("delays"), state.services):
+        member = None if record.last_owner is None else state.member(record.last_owner)
+        if (
+            member is not None
+            and _is_failover_blocked(state, record, member)
+            and find_caused_fencing(state, record.name) is None
+            and may_fence_blocked_stop(state.config, record.name)
+            and may_fence_impaired_node(state, member.nodeid)
+            and not find_missing_successor(state, member.nodeid)
+            and _would_start_elsewhere(
+                replace(record, owner=member.nodeid), _build_failover_context(state, member).placement
+            )
+        ):
+            return record.name, member
+    return None
+
+
+def _is_failover_blocked(state: ClusterState, record: ServiceRecord, member: Member) -> bool:
+    """Return True if the member has run the service, is blocked in its stop, and the service is to run again."""
+    failed, service = record.failed_stop, index_instances(state.config).get(record.name)
+    if (
+        record.state is not ServiceState.FAILED
+        or failed is None
+        or service is None
+        or record.intent is not None
+    ):
+        return False
+    # A recovery that an endpoint has caused names no owner. Nor does a precautionary stop, whose goal is a start.
+    was_owner = failed.owner == member.nodeid or failed.goal is Goal.RECOVER
+    return (
+        was_owner
+        and (member.nodeid, BLOCKED_STOP) in record.delays
+        and record.may_run_on == (member.nodeid,)
+        and not record.confirmed_stopped
+        and is_managed(state, record)
+        and get_goal_after_failure(record, service) is Goal.RESTART
+    )
+
+
+def _build_failover_context(state: ClusterState, member: Member) -> SchedulerContext:
+    """Return the scheduler's input for a failover from the member."""
+    context = build_scheduler_context(_score_successors(state, member), state.now_ms)
+    if state.protocol < EVACUATION_SINCE:
+        return context
+    # A full stop excludes no node here, because it waits for the blocked stop, which only the fencing ends.
+    leaving = list_leaving_nodes(state)
+    staying = tuple(nodeid for nodeid in context.placement.online if nodeid not in leaving)
+    return replace(context, placement=replace(context.placement, online=staying))
+
+
 def _find_blocked_move(state: ClusterState, member: Member) -> Reason:
     """Look for a stop that the member cannot run, of a service that a healthy and ready node would then start."""
     if not (blocked := _list_blocked_moves(state, member)):
         return NO_REASON
-    context = build_scheduler_context(_score_successors(state, member), state.now_ms)
-    if state.protocol >= EVACUATION_SINCE:
-        # A full stop excludes no node here, because it waits for the blocked stop, which only the fencing ends.
-        leaving = list_leaving_nodes(state)
-        staying = tuple(nodeid for nodeid in context.placement.online if nodeid not in leaving)
-        context = replace(context, placement=replace(context.placement, online=staying))
+    context = _build_failover_context(state, member)
     placement = context.placement
     for record in blocked:
         service = placement.services.get(record.name)

@@ -17,11 +17,12 @@ from standfast.cluster.state import ClusterState
 from standfast.conf.policy_model import OnFail
 from standfast.ids import NodeId, ServiceName
 from standfast.services.instance_index import index_instances
-from standfast.services.state.on_fail import is_left_untouched
+from standfast.services.state.on_fail import BLOCKED_STOP, is_left_untouched
 from standfast.services.state.proposal import CleanupFailed, ProbeDelayed
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.work.reconcile import Phase, ServiceWork
 from standfast.services.work.tasks import StopService
+from standfast.wire.protocol_versions import SAFE_DEFAULTS_SINCE
 
 STOP_RETRY_MS = 30_000  # the first delay, which doubles with each retry
 STOP_RETRY_MS_MAX = 300_000
@@ -52,6 +53,20 @@ def report_second_instance(
     if me not in record.may_run_on or (me, FAILED_STOP) in record.delays:
         return failure
     return ProbeDelayed(service=record.name, generation=record.generation, text=FAILED_STOP)
+
+
+def report_blocked_stop(
+    record: ServiceRecord | None, work: ServiceWork, me: NodeId, protocol: int
+) -> ProbeDelayed | None:
+    """Return a report if the record of a failed service does not say whether this node's latest stop was blocked."""
+    if record is None or work.phase is not Phase.BROKEN or protocol < SAFE_DEFAULTS_SINCE:
+        return None
+    if record.state is not ServiceState.FAILED or me not in record.may_run_on:
+        return None
+    if work.is_blocked == ((me, BLOCKED_STOP) in record.delays):
+        return None
+    text = BLOCKED_STOP if work.is_blocked else FAILED_STOP
+    return ProbeDelayed(service=record.name, generation=record.generation, text=text)
 
 
 def retry_failed_stop(

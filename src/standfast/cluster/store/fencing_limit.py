@@ -28,7 +28,7 @@ from standfast.conf.syntax.values import read_flag
 from standfast.ids import NodeId, ServiceName
 from standfast.services.instance_index import resolve_instance_definitions
 from standfast.services.state.definition_changes import compare_definitions, omit_timeouts
-from standfast.services.state.on_fail import is_left_untouched
+from standfast.services.state.on_fail import BLOCKED_STOP, is_left_untouched
 from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.state.restart_needed import resolve_definitions
@@ -159,6 +159,8 @@ def _find_recovery_s(state: ClusterState, name: ServiceName) -> int | None:
 def _is_redefined(before: ClusterState, state: ClusterState, name: ServiceName) -> bool:
     if before.config is state.config:
         return False
+    if any(text == BLOCKED_STOP for record in list_instances(state, name) for _, text in record.delays):
+        return False  # the edit would get the node fenced, as a surprise
     changes = compare_definitions(before.config, state.config, max(state.protocol, DEFINITION_SINCE))
     return any(
         state.protocol < UNPROVEN_SINCE or not changes.changes_only_timeouts(instance)

@@ -44,6 +44,7 @@ class StoryAgents:
         self.tasks: list[tuple[NodeId, ServiceTask | InitializeService | NotifyCopy]] = []
         self.start_fails: dict[str, set[NodeId]] = {}
         self.stop_fails: dict[str, set[NodeId]] = {}
+        self.blocked: set[str] = set()  # the services whose failed stops are blocked
         self.stuck: set[tuple[NodeId, str]] = set()
 
     def begin(self, machine: Machine, task: ServiceTask | InitializeService | NotifyCopy) -> None:
@@ -150,7 +151,9 @@ class StoryAgents:
             machine.truth.pop(name)
         else:
             machine.truth[name] = BROKEN
-        machine.waiting.append(WorkEnded(service=name, ok=ok, text=text))
+        machine.waiting.append(
+            WorkEnded(service=name, ok=ok, text=text, is_blocked=not (ok or start) and name in self.blocked)
+        )
 
     def take_stock(self, machine: Machine) -> None:
         """Look what runs; what is half done is ended first, where that is possible."""

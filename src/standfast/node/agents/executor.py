@@ -83,6 +83,9 @@ class AgentOutcome(Struct, frozen=True, kw_only=True):
     lacks_resources: bool = False
     warnings: tuple[str, ...] = ()
     has_full_disk: bool = False  # one of the warnings reports a full disk
+    is_blocked: bool = (
+        False  # storage hangs, or the agent or a process that it has killed hangs in the kernel
+    )
     program_exit: ProgramExit | None = None  # the fields of the error message, if that reports an exit
 
 
@@ -171,7 +174,9 @@ class AgentExecutor:
         timed_out, cancelled, is_gone = await self._supervise_process(process, command.timeout_ms, cancel)
         if not is_gone:
             text = f"{output.finish().rstrip()}\n{self.hung.add(command.record, process, pid_file)}".lstrip()
-            return AgentOutcome(exit_code=None, output=text, timed_out=timed_out, cancelled=cancelled)
+            return AgentOutcome(
+                exit_code=None, output=text, timed_out=timed_out, cancelled=cancelled, is_blocked=True
+            )
         end = process.ended.result()
         if command.program not in SERVED_PROGRAMS:
             remove_file(pid_file)
@@ -189,6 +194,7 @@ class AgentExecutor:
             lacks_resources=command.program in SERVED_PROGRAMS and end.status == agent_calls.SHORT,
             warnings=extract_warnings(text) if command.program in SERVED_PROGRAMS else (),
             has_full_disk=command.program in SERVED_PROGRAMS and agent_calls.FULL_DISK in text.splitlines(),
+            is_blocked=command.program in SERVED_PROGRAMS and agent_calls.BLOCKED in text.splitlines(),
             program_exit=program_exit,
         )
 

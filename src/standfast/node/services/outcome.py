@@ -18,6 +18,7 @@ class Outcome(Struct, frozen=True, kw_only=True):
     call: AgentFailure | None = None  # the first failed agent call
     is_adopted: bool = False  # a probe has found the service running, and has left it so
     is_withdrawn: bool = False  # a start was undone, although nothing has failed
+    is_blocked: bool = False  # a stop has failed because storage hangs or a process cannot be killed
 
     @property
     def is_stopped(self) -> bool:

@@ -394,6 +394,7 @@ class ServiceRunner:
             text=outcome.text,
             runs=runs,
             is_withdrawn=outcome.is_withdrawn,
+            is_blocked=outcome.is_blocked,
             agent_failure=outcome.agent_failure,
         )
 

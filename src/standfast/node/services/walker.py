@@ -31,6 +31,7 @@ from standfast.node.services.outcome import Outcome, join_outcomes
 from standfast.node.services.resource_tracker import StartedResourceTracker
 from standfast.node.services.resource_warnings import ResourceWarnings
 from standfast.node.services.shared_locks import SharedResourceLocks
+from standfast.node.services.storage_watch import WATCHED_AGENTS, stop_unless_storage_hangs
 from standfast.resources import agent_call, ocf_agents
 from standfast.resources.agent import Action
 from standfast.resources.builtin import BUILTIN_AGENTS, DECLARATIONS
@@ -65,6 +66,7 @@ from standfast.wire.agent_calls import (
     RELEASED_VARIABLE,
     SHORTAGES,
     SILENT_VARIABLE,
+    SPARED_VARIABLE,
 )
 from standfast.wire.guest_disks import DISKS_VARIABLE, GuestDisks
 from standfast.wire.health import AgentFailure
@@ -84,6 +86,7 @@ SLOW_S = 30.0  # an agent that runs longer is logged, to show what the service i
 
 OCF_TMP_VARIABLE = "HA_RSCTMP"  # state directory of OCF agents under /run; their default may not exist
 
+_UNIDENTIFIED = "an unidentified process"
 _STARTING = frozenset({agent_call.AgentOperation.START, agent_call.AgentOperation.RECOVER})
 _STOPPING = frozenset({agent_call.AgentOperation.STOP, agent_call.AgentOperation.DEMOTE})
 
@@ -124,6 +127,7 @@ class WalkContext(Struct, frozen=True, kw_only=True):
     primary: ServiceName | None = None  # the instance whose start permission a promotion needs
     order: ReplicaOrder | None = None  # for `replicate`; other actions get the order that is current
     batch: AddressBatch | None = None  # only in the context of one call of the built-in ip agent
+    has_program_left: bool = False  # an earlier stop of this walk has failed with STILL_HERE
 
 
 class WalkResult(Struct, frozen=True, kw_only=True):
@@ -137,6 +141,7 @@ class WalkResult(Struct, frozen=True, kw_only=True):
     ok: bool
     cancelled: bool = False
     is_withdrawn: bool = False  # it was cancelled by `ConflictResponse.WITHDRAW`
+    is_blocked: bool = False  # a stop has failed because storage hangs or a process cannot be killed
     failures: tuple[Failure, ...] = ()
     text: str = ""
     call: AgentFailure | None = None  # the first that `text` describes
@@ -147,7 +152,7 @@ class WalkResult(Struct, frozen=True, kw_only=True):
     @property
     def outcome(self) -> Outcome:
         """The outcome of an operation that consists of this walk."""
-        return Outcome(ok=self.ok, text=self.text, call=self.call)
+        return Outcome(ok=self.ok, text=self.text, call=self.call, is_blocked=self.is_blocked)
 
 
 class ResourceTreeWalker:
@@ -212,9 +217,14 @@ class ResourceTreeWalker:
         while True:
             hung = await self._find_hung_agents(context)
             walked = await self._walk(context, stepped)
-            if not hung or not walked.ok:
+            if not hung or walked.cancelled:
                 return walked
-            if still := await self._find_hung_agents(context):
+            still = await self._find_hung_agents(context)
+            if any(not text.startswith(_UNIDENTIFIED) for text in still):
+                walked = structs.replace(walked, is_blocked=True)
+            if not walked.ok:
+                return walked
+            if still:
                 text = f"{', '.join(still)} hangs in the kernel until it is unblocked or the node is rebooted"
                 logger.warning("service.hangs", extra={"service": context.service, "text": text})
                 walk = structs.replace(walked.walk, started=stepped[0].started)
@@ -250,7 +260,7 @@ class ResourceTreeWalker:
             except OSError as failure:
                 reason, is_short = f"{failure.filename}: {failure.strerror}", failure.errno in SHORTAGES
             if (self._loop.time() >= until_s and not is_short) or context.cancel.done():
-                return [f"an unidentified process ({reason})"]
+                return [f"{_UNIDENTIFIED} ({reason})"]
             await self._wait_after_shortage(context, reason, is_stop=is_short)
 
     async def _walk(self, context: WalkContext, stepped: WalkTransition) -> WalkResult:
@@ -259,6 +269,7 @@ class ResourceTreeWalker:
         failed_calls: dict[Failure, Outcome] = {}
         subtree_failures: dict[ResourceKey, Outcome] = {}
         batched: dict[RunAgent, AgentOutcome] = {}  # the calls that an earlier one has already done
+        blocked: list[RunAgent] = []
         while True:
             (effect,) = effects
             history = StartHistory.MAY_HAVE_RUN
@@ -272,6 +283,7 @@ class ResourceTreeWalker:
                 return WalkResult(
                     walk=walk,
                     ok=effect.ok,
+                    is_blocked=bool(blocked) and not effect.ok,
                     failures=effect.failures,
                     text=reason.text,
                     call=reason.call,
@@ -289,6 +301,9 @@ class ResourceTreeWalker:
                 run = self._start_address if self._starts_address(effect) else self._call_with_retries
                 outcome = await run(structs.replace(context, batch=batch), effect)
                 walk = batch.walk
+            elif effect.operation is agent_call.AgentOperation.STOP:
+                outcome = await self._run_stop(context, walk, effect)
+                blocked = self._update_blocked_stops(blocked, walk, effect, outcome)
             else:
                 outcome = await self._call_with_retries(context, effect)
             if context.tracker is not None:
@@ -340,6 +355,49 @@ class ResourceTreeWalker:
                         save_failure_output(
                             self._output_directory, get_configured_name(context.service), text
                         )
+
+    async def _run_stop(self, context: WalkContext, walk: Walk, call: RunAgent) -> AgentOutcome | None:
+        """Run a stop. That of a program ends early if a file system of the service hangs."""
+        if any(failure.exit_code == agent_call.STILL_HERE for failure in walk.failures):
+            context = structs.replace(context, has_program_left=True)
+        file_systems = [
+            node
+            for node in iter_subtree(context.root)
+            if self._calls_file_system(node.type) and node.key in walk.started
+        ]
+        if not file_systems or self._calls_file_system(call.agent):
+            return await self._call_with_retries(context, call)
+        return await stop_unless_storage_hangs(
+            call,
+            file_systems,
+            context.cancel,
+            run_stop=lambda stop, cancel: self._call_with_retries(
+                structs.replace(context, cancel=cancel), stop
+            ),
+            run_probe=lambda probe, cancel: self.query(
+                structs.replace(context, cancel=cancel, is_search=True), probe
+            ),
+        )
+
+    def _update_blocked_stops(
+        self, blocked: list[RunAgent], walk: Walk, call: RunAgent, outcome: AgentOutcome | None
+    ) -> list[RunAgent]:
+        """Return the stops of a walk that count as blocked after `call`.
+
+        A program no longer counts once a file system has been unmounted after it, because the storage that blocked
+        it may have returned. The next retry shows whether it is still blocked.
+        """
+        if outcome is None:
+            return blocked
+        if outcome.exit_code != 0:
+            return [*blocked, call] if outcome.is_blocked else blocked
+        if self._calls_file_system(call.agent) and call.key in walk.started:
+            return [other for other in blocked if self._calls_file_system(other.agent)]
+        return blocked
+
+    def _calls_file_system(self, kind: str) -> bool:
+        program = self._programs.get(kind.lower())
+        return program is not None and program.path in WATCHED_AGENTS
 
     def _calls_builtin_ip(self, call: RunAgent) -> bool:
         program = self._programs.get(call.agent.lower())
@@ -565,7 +623,9 @@ class ResourceTreeWalker:
                 surroundings += ((ORDER_VARIABLE, json.encode(order).decode()),)
         if call.operation in _STARTING and (disks := self.get_guest_disks(context.service)):
             surroundings += ((DISKS_VARIABLE, json.encode(disks).decode()),)
-        if program.path in ("pointer", "fs"):
+        if context.has_program_left and is_served:
+            surroundings += ((SPARED_VARIABLE, "1"),)
+        if program.path in ("pointer", *WATCHED_AGENTS):
             surroundings += ((NODE_VARIABLE, self._nodename),)
         if program.path == "pointer":
             may_repair = self.members and not context.is_search and self._gate.is_permitted(context.service)

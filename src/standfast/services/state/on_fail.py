@@ -1,4 +1,7 @@
-"""`on_fail="fence"` and `on_fail="block"`: a failed status check makes the service failed, and nothing stops it."""
+"""Which failures of a service get its node fenced: `on_fail`, `hardrecovery`, and the default for a blocked stop.
+
+With `on_fail="fence"` or `on_fail="block"`, a failed status check makes the service failed, and nothing stops it.
+"""
 
 from collections.abc import Iterator
 
@@ -10,10 +13,13 @@ from standfast.conf.policy_model import OnFail
 from standfast.conf.syntax.values import read_flag
 from standfast.ids import NodeId, ServiceName
 from standfast.services.identity_cache import cache_by_identity
-from standfast.services.instance_index import index_instances
+from standfast.services.instance_index import index_instances, resolve_instance_definitions
 from standfast.services.state.proposal import Stop
 from standfast.services.state.record import FailedStop, Goal, Intent, ServiceRecord, ServiceState
 from standfast.wire.reasons import ReasonCode
+
+BLOCKED_STOP = "a blocked stop"
+"""In `ServiceRecord.delays`: the node's latest stop has failed because storage hangs or a process cannot be killed."""
 
 
 def is_fenced_on_failed_stop(service: Service) -> bool:
@@ -30,6 +36,20 @@ def list_hard_recovery_services(config: Cluster) -> tuple[ServiceName, ...]:
         for service, element in _iter_policy_elements(config)
         if is_fenced_on_failed_stop(service) or read_flag(element.get("hardrecovery") or "0")
     )
+
+
+def may_fence_blocked_stop(config: Cluster, name: ServiceName) -> bool:
+    """Return False if `on_fail="block"`, `hardrecovery="0"` or a resource's `kill="no"` rules out that fencing."""
+    service, tree = index_instances(config).get(name), resolve_instance_definitions(config).get(name)
+    if service is None or tree is None or service.on_fail is OnFail.BLOCK:
+        return False
+    element = next(element for other, element in _iter_policy_elements(config) if other.name == name)
+    is_hard = read_flag(element.get("hardrecovery") or "")
+    return not _forbids_killing(tree) if is_hard is None else is_hard
+
+
+def _forbids_killing(element: ResourceElement) -> bool:
+    return read_flag(element.get("kill") or "") is False or any(map(_forbids_killing, element.children))
 
 
 @cache_by_identity

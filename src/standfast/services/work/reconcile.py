@@ -107,6 +107,7 @@ class ServiceWork(Struct, frozen=True, kw_only=True):
     )
     retried_for: int = 0  # the definition for which a failed stop was last retried
     retry_delay_ms: int = 0  # the last delay that has passed since a failed stop; 0 once a stop succeeds
+    is_blocked: bool = False  # the last stop has failed because storage hangs or a process cannot be killed
     is_retry_due: bool = False  # no stop has begun since that delay ended
     notified: str = ""  # the key of the last notification that began
     notifying: bool = False
