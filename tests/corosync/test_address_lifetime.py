@@ -180,8 +180,10 @@ def test_daemon_restarts_and_a_cut_cluster_link_move_no_address() -> None:
 
 def test_addresses_are_permanent_while_no_other_node_would_take_them_over() -> None:
     with open_site(3) as site:
+        others = " ".join(site.others(site.holder))
         for begin, end in (
             ("service freeze vip", "service unfreeze vip"),
+            (f"node standby {others} --yes", f"node unstandby {others}"),
             ("service set vip requires=fencing --yes --force", "service set vip requires=quorum --yes"),
         ):
             site.shell(site.holder, f"standfast {begin}")
@@ -195,6 +197,31 @@ def test_addresses_are_permanent_while_no_other_node_would_take_them_over() -> N
         site.await_members()
         site.shell(site.holder, "standfast cluster maintenance off --yes --wait")
         site.await_lifetimes(*ADDRESSES)
+        site.assert_never_interrupted()
+
+
+@pytest.mark.parametrize("nodes", [2, 3])
+def test_addresses_outlast_a_hung_daemon_while_the_other_nodes_are_in_standby(nodes: int) -> None:
+    with open_site(nodes) as site:
+        site.shell(site.holder, f"standfast node standby {' '.join(site.others(site.holder))} --yes")
+        site.await_lifetimes()
+        site.signal("standfast.node.daemon", site.holder, "STOP")
+        site.passes(LONGER_THAN_A_LIFETIME_MS + 5000)
+        site.signal("standfast.node.daemon", site.holder, "CONT")
+        site.logs("daemon.woke")
+        site.await_members()
+        site.assert_never_interrupted()
+
+
+def test_addresses_outlast_a_stalled_corosync_while_the_other_node_is_in_standby() -> None:
+    with open_site(2) as site:
+        site.shell(site.holder, f"standfast node standby {site.others(site.holder)[0]} --yes")
+        site.await_lifetimes()
+        site.signal("/corosync -f", site.holder, "STOP")
+        site.logs("daemon.ended")
+        site.signal("/corosync -f", site.holder, "CONT")
+        site.lab.operate_daemon(site.holder, DaemonAction.START)
+        site.await_members()
         site.assert_never_interrupted()
 
 

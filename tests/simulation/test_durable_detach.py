@@ -10,6 +10,7 @@ from standfast.cluster.apply import enqueue_operator_request
 from standfast.cluster.config.update_policy import _decide_activation, _describe_missing_replicas
 from standfast.cluster.entry import Request
 from standfast.cluster.explanation.replica_status import list_replica_statuses
+from standfast.cluster.explanation.takeover_forecast import forecast_takeovers
 from standfast.cluster.forecast.failure_forecast import forecast_node_failure
 from standfast.cluster.forecast.request_forecast import forecast_request
 from standfast.cluster.replicas.availability import list_irreplaceable_nodes
@@ -111,6 +112,16 @@ def test_primary_and_follower_fail_over_once_and_the_lost_node_rejoins(fault, no
     assert first == 1 != second
     records = map(state.service, ("primary:s0", "service:s1"))
     assert [(record.state, record.owner) for record in records] == 2 * [("started", second)]
+
+
+@pytest.mark.parametrize(
+    ("schedule", "expected"),
+    [((), {"primary:s0", "service:s1"}), (((0, Ask(2, Operation.FREEZE, 0, None)),), set())],
+    ids=["healthy", "frozen"],
+)
+def test_follower_has_a_successor_only_if_the_primary_has_one(schedule, expected):
+    state = run_and_sample(build_world(*schedule, nosync=("node3",)))
+    assert forecast_takeovers(state, 1) == expected
 
 
 def test_new_cluster_that_finds_both_primaries_keeps_the_successor():

@@ -109,7 +109,7 @@ def _find_refusal(survivors: ClusterState, role: ServiceRecord) -> str:
     context = build_scheduler_context(replace(survivors, services=records), survivors.now_ms)
     if role.name not in context.placement.services:
         return ""
-    for name in _list_prerequisites(role.name, context.placement, {role.name}):
+    for name in list_prerequisites(role.name, context.placement, {role.name}):
         before = survivors.service(name)
         context = _recover_service(name, context, is_lost=before is not None and before.owner == lost)
     placement = context.placement
@@ -120,18 +120,19 @@ def _find_refusal(survivors: ClusterState, role: ServiceRecord) -> str:
     return "" if hold is None else explain_hold(hold, vacant, service, context).text
 
 
-def _list_prerequisites(
+def list_prerequisites(
     name: ServiceName, placement: PlacementContext, seen: set[ServiceName]
 ) -> Iterator[ServiceName]:
     """Yield the instances that one must start after or run with, each after its own. `seen` is extended."""
     rules = get_counts(placement).rules
-    needed = [(rule.service, rule.role) for rule in rules.units[name].leaders]
+    leaders = rules.units[name].leaders if name in rules.units else ()
+    needed = [(rule.service, rule.role) for rule in leaders]
     needed += ((rule.service, rule.role) for rule in iter_dependencies(placement.services[name]))
     for service, role in needed:
         for instance in rules.targets.list_instances(service, role):
             if instance not in seen and instance in placement.services:
                 seen.add(instance)
-                yield from _list_prerequisites(instance, placement, seen)
+                yield from list_prerequisites(instance, placement, seen)
                 yield instance
 
 

@@ -6,6 +6,7 @@ from operator import attrgetter
 from msgspec.structs import replace
 
 from standfast.cluster.entry import Hello, Joiner, Lineage, Open, Snapshot, SplitSummary
+from standfast.cluster.explanation.takeover_forecast import list_retained_services
 from standfast.cluster.maintenance.requests import read_stored_maintenance
 from standfast.cluster.replication.epoch import proves_no_later_epoch
 from standfast.cluster.replication.initial_state import create_initial_state
@@ -83,6 +84,8 @@ def open_view(session: Session, nodes: frozenset[NodeId]) -> Session:
         return session
     if winners[0] in splits:
         session = replace(session, spared=list_spared_instances(state, session.me.nodeid, splits[winners[0]]))
+    elif not state.config.two_node:
+        session = replace(session, spared=tuple(sorted(list_retained_services(state, session.me.nodeid))))
     if state.current_epoch == best.epoch:
         note = "this node missed the last entries of its view and is being resynchronized"
         return replace(session, greet=True, notes=(*session.notes, note))

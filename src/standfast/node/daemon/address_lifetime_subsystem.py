@@ -5,7 +5,7 @@ the address. A lifetime makes that kernel remove the address once the daemon han
 
 An address has a lifetime only while both of these hold:
 
-- Another node would take it over. Otherwise its expiry would turn a hung daemon into an outage.
+- Another node would take it over (`forecast_takeovers`). Otherwise its expiry would turn a hung daemon into an outage.
 - This daemon intends to keep renewing it. The next one may start late, or belong to a release that does not renew.
 
 Renewals run in the event loop, like the heartbeats by which the other nodes judge this daemon. They start no program
@@ -14,19 +14,18 @@ and use no disk. See docs/dev/decisions/address-lifetimes.md.
 
 import asyncio
 import math
+import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
-from standfast.cluster.maintenance.local_mode import get_maintenance
-from standfast.cluster.participant import Participant
+from standfast.cluster.explanation.takeover_forecast import forecast_takeovers
 from standfast.cluster.state import ClusterState
 from standfast.conf.corosync.timers import compute_stall_tolerance_ms
 from standfast.conf.model import Cluster
 from standfast.ids import ServiceName
 from standfast.node.agents.executor import AgentCommand, AgentExecutorProtocol, AgentOutcome
 from standfast.node.agreed_timers import get_effective_config
-from standfast.node.control.status_line import is_service_frozen
 from standfast.node.daemon.exit_reason import Detached, ExitReason, Restarting
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.startup_inputs import StartupInputs
@@ -41,6 +40,7 @@ from standfast.node.services.trees import TreeStore
 from standfast.node.services.walker import ListRunningTrees
 from standfast.resources.agent_call import AgentOperation
 from standfast.resources.resource import iter_subtree
+from standfast.services.defects import DefectBoundary
 from standfast.services.identity_cache import cache_by_identity
 from standfast.wire.agent_calls import ADDRESSES_VARIABLE
 
@@ -48,21 +48,14 @@ RENEWAL_S = 2.0
 LIFETIME_S_MIN = 15  # longer than RENEWAL_S plus the cluster's grace period for a daemon restart
 STALL_MARGIN_S = 5  # by which the lifetime exceeds the stall tolerance
 PAUSE_S = 0.05  # minimum interval between updates, even while many addresses start
+PAUSE_FACTOR = (
+    20  # the interval also lasts this many times as long as the last check, which bounds their CPU time
+)
 
 
 def compute_lifetime_s(config: Cluster) -> int:
     """Return the lifetime of an address. It outlasts every stall of the daemon or the machine that the cluster tolerates."""
     return max(LIFETIME_S_MIN, math.ceil(compute_stall_tolerance_ms(config) / 1000) + STALL_MARGIN_S)
-
-
-def list_expiring_services(node: Participant) -> set[ServiceName]:
-    """Return the services that another member would start without fencing if this node were lost."""
-    session, state = node.session, node.session.state
-    if state is None or get_maintenance(session) is not None:
-        return set()
-    if all(member.nodeid == session.me.nodeid for member in state.members):
-        return set()
-    return {name for name in _list_floating_services(state.config) if not is_service_frozen(node, name)}
 
 
 def keep_inherited_addresses(setup: StartupInputs) -> None:
@@ -89,18 +82,20 @@ class AddressLifetimeSubsystem(Subsystem):
         self._stopping = Counter[str]()
         self._renewal: asyncio.TimerHandle | None = None
         self._check: asyncio.TimerHandle | None = None
-        self._checked_s = 0.0
+        self._next_check_s = 0.0
+        self._takeovers: frozenset[ServiceName] = frozenset()
+        self._forecast_state: ClusterState | None = None  # that `_takeovers` was computed from
         self._has_new_address = False
         self._is_closed = False
         self._lifetime_s = LIFETIME_S_MIN
         self._lifetime_config: Cluster | None = None  # that `_lifetime_s` was computed from
 
     def handle_state_change(self) -> None:
-        """Follow freezes, maintenance mode, the membership and the configuration."""
+        """Check soon whether other addresses need a lifetime now."""
         state = self._get_participant().session.state
-        is_relevant = self._wanted or (state is not None and _list_floating_services(state.config))
+        is_relevant = self._wanted or (state is not None and _has_floating_services(state.config))
         if is_relevant and self._check is None and not self._is_closed:
-            self._check = self._loop.call_at(self._checked_s + PAUSE_S, self._update_if_changed)
+            self._check = self._loop.call_at(self._next_check_s, self._update_if_changed)
 
     @contextmanager
     def observe_agent(self, command: AgentCommand) -> Iterator[None]:
@@ -130,8 +125,11 @@ class AddressLifetimeSubsystem(Subsystem):
         self._lifetimes.close()
 
     def _update_if_changed(self) -> None:
-        self._check, self._checked_s = None, self._loop.time()
-        if self._has_new_address or self._list_wanted() != self._wanted:
+        self._check, began_s = None, time.thread_time()
+        is_changed = self._list_wanted() != self._wanted
+        pause_s = min(RENEWAL_S, max(PAUSE_S, PAUSE_FACTOR * (time.thread_time() - began_s)))
+        self._next_check_s = self._loop.time() + pause_s
+        if is_changed or self._has_new_address:
             self._update()
 
     def _update(self) -> None:
@@ -150,14 +148,25 @@ class AddressLifetimeSubsystem(Subsystem):
             self._lifetime_s = compute_lifetime_s(get_effective_config(state))
 
     def _list_wanted(self) -> set[VirtualIp]:
-        """Return the addresses that this node runs, or is starting, for the expiring services."""
-        services, wanted = list_expiring_services(self._get_participant()), set[VirtualIp]()
+        """Return the addresses that this node runs, or is starting, for the services that another would take over."""
+        wanted = set[VirtualIp]()
         for root, started in self.list_running_trees():
-            if f"{root.type}:{root.name}" in services:
+            if f"{root.type}:{root.name}" in self._forecast_takeovers():
                 keys = set(started)
                 nodes = (node for node in iter_subtree(root) if node.key in keys)
                 wanted.update(filter(None, map(read_virtual_ip, nodes)))
         return wanted
+
+    def _forecast_takeovers(self) -> frozenset[ServiceName]:
+        """Return the forecast for the current state. A node without a state knows of no successor."""
+        session = self._get_participant().session
+        if session.state is None:
+            return frozenset()
+        if session.state is not self._forecast_state:
+            self._forecast_state = session.state
+            with DefectBoundary("forecasting a takeover"):
+                self._takeovers = forecast_takeovers(session.state, session.me.nodeid)
+        return self._takeovers
 
 
 class ObservedExecutor:
@@ -179,10 +188,6 @@ class ObservedExecutor:
 
 
 @cache_by_identity
-def _list_floating_services(config: Cluster) -> list[ServiceName]:
-    """Return the services with requires=quorum that can move. The copies of a clone cannot."""
-    return [
-        service.name
-        for service in config.rm.services
-        if not service.requires_fencing and service.clone is None
-    ]
+def _has_floating_services(config: Cluster) -> bool:
+    """Return True if a service with requires=quorum can move. The copies of a clone cannot."""
+    return any(not service.requires_fencing and service.clone is None for service in config.rm.services)

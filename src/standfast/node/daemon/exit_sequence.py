@@ -1,12 +1,14 @@
 """The daemon's exit sequence: stopping services, notifying the other nodes and stopping corosync."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from typing import assert_never
 
+from standfast.cluster.explanation.takeover_forecast import list_retained_services
 from standfast.cluster.fencing.fence_lease import must_stay_armed
 from standfast.cluster.maintenance.local_mode import can_detach
+from standfast.cluster.participant import compute_permission
 from standfast.engine.contract import Engine
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.engine.corosync.corosync_settings import shut_down
@@ -27,6 +29,7 @@ from standfast.node.files.event_history import NodeHistory
 from standfast.node.files.node_paths import build_node_paths
 from standfast.node.files.store_files import remove_volatile_store
 from standfast.node.services.all_services import LocalServiceManager
+from standfast.services.defects import DefectBoundary
 from standfast.this_machine.dlm_state import DlmFiles
 from standfast.wire.control.protocol import Acknowledged, Failure
 
@@ -84,7 +87,7 @@ class ExitSequence:
         is_orderly = exit_reason in (exits.Left(), exits.Told(at_once=False))
         if keeps_services and is_orderly and not (is_system_shutdown or await self._is_system_stopping()):
             exit_reason = exits.Detached()
-        release_services = self._leave_services_running if keeps_services else self._stop_all_services
+        release_services = self._leave_services_running if keeps_services else self._stop_for_successors
         if not isinstance(exit_reason, exits.Restarting) and exit_reason != exits.Told(at_once=True):
             self._locks.revoke_all(f"the daemon is exiting ({exits.describe_exit_reason(exit_reason)})")
         match exit_reason:
@@ -101,7 +104,10 @@ class ExitSequence:
                 self._call_handler.membership.notify_leave_waiters(
                     Acknowledged("left the cluster; services keep running")
                 )
-            case exits.Refused() | exits.EngineLost():
+            case exits.Refused():  # no daemon follows that could adopt a service
+                await (self._leave_services_running() if keeps_services else self._stop_all_services())
+                await self._engine.close()
+            case exits.EngineLost():
                 await release_services()
                 await self._engine.close()
             case exits.GaveWay(reason=because):
@@ -186,8 +192,19 @@ class ExitSequence:
             event = "corosync.not-ended" if text else "corosync.ended"
             self._history.add(event, self._nodename, text or because)
 
-    async def _stop_all_services(self, *, is_exiting: bool = False) -> tuple[ServiceName, ...]:
-        """Stop all local services without the cluster's coordination, and return those that may still be running.
+    async def _stop_for_successors(self) -> None:
+        """Stop the local services, except those with requires=quorum that no other node would take over."""
+        retained: Collection[ServiceName] = ()
+        node = self._dispatcher.participant
+        if node.session.state is not None and not compute_permission(node).must_stop:
+            with DefectBoundary("forecasting a takeover"):
+                retained = list_retained_services(node.session.state, node.session.me.nodeid)
+        await self._stop_all_services(retained=retained)
+
+    async def _stop_all_services(
+        self, *, is_exiting: bool = False, retained: Collection[ServiceName] = ()
+    ) -> tuple[ServiceName, ...]:
+        """Stop all local services but the `retained` without the cluster, and return those whose stop has failed.
 
         If `hurry` interrupts the stop, the result is empty and the state of the services is unknown.
         """
@@ -195,7 +212,9 @@ class ExitSequence:
         self._call_handler.requests.close()
         self._attempts.cancel_all()
         self._history.add("services.emergency-stop", self._nodename, "")
-        stopping = self._tasks.create_task(self._service_manager.stop_all(is_exiting=is_exiting))
+        stopping = self._tasks.create_task(
+            self._service_manager.stop_all(is_exiting=is_exiting, retained=retained)
+        )
         hurry = self._tasks.create_task(self._wait_aborted.wait())
         self._watchdog_keeper.notifier.send_status("stopping all services")
         await asyncio.wait((stopping, hurry), return_when=asyncio.FIRST_COMPLETED)

@@ -298,11 +298,14 @@ class LocalServiceManager:
             self._run_startup_probes(unfence, is_fenced, spared, suspected)
         )
 
-    async def stop_all(self, *, is_exiting: bool = False) -> tuple[ServiceName, ...]:
+    async def stop_all(
+        self, *, is_exiting: bool = False, retained: Collection[ServiceName] = ()
+    ) -> tuple[ServiceName, ...]:
         """Stop all local services in order without reporting to the cluster; return those that may still be running.
 
         With `is_exiting`, the other nodes will assume that nothing runs here, so services that were never probed are
-        stopped too. Frozen ones always are, because they may have been started here by hand.
+        stopped too. Frozen ones always are, because they may have been started here by hand. The `retained` services
+        keep running for the next daemon.
         """
         if self._startup_probes is None:
             await self.walker.terminate_orphans()
@@ -316,11 +319,11 @@ class LocalServiceManager:
             if primary is not None:
                 self.get_runner(primary)  # a role that an earlier daemon left has its own place in the order
         frozen = {n for n in self.definitions.services if self._is_frozen(n) and self.get_runner(n).is_idle}
+        frozen.difference_update(retained)
         # Roles that are held elsewhere still link a copy to their dependents.
         primaries = filter(is_primary, self._order.dependents)
-        await stop_in_order(
-            dict.fromkeys((*self._runners, *primaries)), self._order, partial(self._stop_for_exit, results)
-        )
+        stopping = dict.fromkeys(name for name in (*self._runners, *primaries) if name not in retained)
+        await stop_in_order(stopping, self._order, partial(self._stop_for_exit, results))
         if (is_exiting or frozen) and self._startup_probes is not None:
             await asyncio.wait([self._startup_probes])  # the startup probes may have begun meanwhile
             slots = asyncio.Semaphore(INITIALIZE_BATCH_SIZE)
