@@ -67,6 +67,11 @@ nodelist {{
 {nodes}}}
 """
 _NODE = "node {{\nname: vapp{0}\nnodeid: {0}\nring0_addr: 10.77.0.{0}\n}}\n"
+# What Standfast's agents set by themselves.
+_SERVER_SETTINGS = """
+printf 'bind 0.0.0.0\\nappendonly yes\\nappendfsync always\\n' >>/etc/redis/redis.conf
+printf '[mysqld]\\nbind-address=0.0.0.0\\n' >/etc/mysql/mariadb.conf.d/91-listen.cnf
+"""
 _INSTALL = """
 printf '#!/bin/sh\nexit 101\n' | install /dev/stdin /usr/sbin/policy-rc.d
 dpkg --no-triggers --force-depends --unpack /root/packages/*.deb
@@ -137,7 +142,7 @@ class DeclaredPacemaker:
     def create_services(self, lab: Lab) -> None:
         """Install the packages, seed the replicas, and load the configuration."""
         first = lab.nodes[0]
-        run_in_parallel(lambda node: lab.run_script(node, _INSTALL), lab.nodes)
+        run_in_parallel(lambda node: lab.run_script(node, _INSTALL + _SERVER_SETTINGS), lab.nodes)
         if any(one.name == "postgresql" for one in lab.workloads):
             for node in lab.nodes:
                 lab.run_script(node, _SEED)

@@ -31,6 +31,7 @@ class Event(NamedTuple):
     repair: Callable[[Lab], None] = lambda _: None
     is_harmful: bool = False
     planned_starts: int = 0  # of a server on each node
+    copy_starts: int = 0  # further ones, of a replicated server
     is_move: bool = False
     may_alert: bool = False  # clients wait so long that an alert is true; it must be cleared
     report_s_max: float = math.inf  # the benchmark's targets
@@ -111,20 +112,24 @@ def _freeze_disks(lab: Lab) -> None:
         time.sleep(FREEZE_S)
 
 
-def _upgrade_packages(lab: Lab) -> None:
+def upgrade_packages(lab: Lab, node: BootedMachine) -> None:
     """Reinstall the servers' packages, which replaces their files and runs the scripts of an upgrade."""
     packages = [one.package.replace("$PG", str(find_version())) for one in lab.workloads]
     subprocess.run(("apt-get", "download", *packages), cwd=lab.directory, capture_output=True, check=True)
     install = "dpkg --install --force-confold --force-depends-version --no-triggers"
-    lab.run_script(lab.owner, f"DEBIAN_FRONTEND=noninteractive {install} {lab.directory}/*.deb")
+    lab.run_script(node, f"DEBIAN_FRONTEND=noninteractive {install} {lab.directory}/*.deb")
+
+
+def reboot(lab: Lab, node: BootedMachine) -> None:
+    node.run("systemctl", "reboot")
+    node.await_end()
+    lab.boot(node)
+    eventually(lambda: node.unit("multi-user.target", "ActiveState") == "active", what="the boot")
 
 
 def _reboot_in_standby(lab: Lab) -> None:
     lab.run_script(lab.spare, lab.manager.standby.format(node=lab.owner.name))
-    lab.owner.run("systemctl", "reboot")
-    lab.owner.await_end()
-    lab.boot(lab.owner)
-    eventually(lambda: lab.owner.unit("multi-user.target", "ActiveState") == "active", what="the boot")
+    reboot(lab, lab.owner)
     lab.run_script(lab.spare, lab.manager.unstandby.format(node=lab.owner.name))
 
 
@@ -143,7 +148,7 @@ EVENTS = (
     ),
     Event("disk-freeze", _freeze_disks, may_alert=True),
     Event("crash-loop", _crash_at_each_start, _repair_servers, is_harmful=True, outage_s_max=60),
-    Event("package-upgrade", _upgrade_packages),
+    Event("package-upgrade", lambda lab: upgrade_packages(lab, lab.owner)),
     Event(
         "lost-link",
         lambda lab: _set_service_link(lab, "down"),

@@ -1,4 +1,4 @@
-"""The scorecard's machines: each has systemd, a system disk, the shared disks, a cluster link and a service link."""
+"""The scorecard's machines: each has systemd, a system disk, shared disks, a cluster link, and a routed service link."""
 
 import os
 import subprocess
@@ -134,6 +134,7 @@ class Lab:
         pid = node.init_pid
         self.run_on_switch(f"ip link add port{pid} up master net1 type veth peer name eth1 netns {pid}")
         self.run_script(node, f"ip link set eth1 up; ip address add 10.1.4.{node.name[-1]}/24 dev eth1")
+        self.run_script(node, "ip route add default via 10.1.4.254")
         for device in self.devices[node]:
             status = Path(device).stat()
             os.mknod(node.seen(device), status.st_mode, status.st_rdev)
@@ -158,6 +159,12 @@ class Lab:
     def count_starts(self, workload: Workload) -> list[int]:
         """Return how often the server has started on each node."""
         return [(self.directory / node.name / workload.program).read_bytes()[1] for node in self.nodes]
+
+    def count_running_nodes(self, workload: Workload) -> int:
+        """Return how many nodes have a process of the server."""
+        return sum(
+            node.is_on and not node.run("pgrep", "-x", workload.program).returncode for node in self.nodes
+        )
 
     def locate_services(self) -> dict[Workload, list[BootedMachine]]:
         """Return the nodes that have each workload's virtual IP."""

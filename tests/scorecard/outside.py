@@ -70,7 +70,7 @@ class Client:
 def run_client(network_pid: int, workload: Workload) -> Iterator[Client]:
     """Run a client in the network namespace of a process."""
     client, stop = Client(workload), threading.Event()
-    with _open_thread(network_pid) as thread:
+    with open_thread(network_pid) as thread:
         requests = thread.submit(client.send_requests, stop)
         try:
             yield client
@@ -112,7 +112,7 @@ def _serve_http(
     network_pid: int, address: tuple[str, int], handler: type[BaseHTTPRequestHandler]
 ) -> Iterator[None]:
     with (
-        _open_thread(network_pid) as thread,
+        open_thread(network_pid) as thread,
         thread.submit(ThreadingHTTPServer, address, handler).result() as server,
     ):
         thread.submit(server.serve_forever)
@@ -122,7 +122,7 @@ def _serve_http(
             server.shutdown()
 
 
-def _open_thread(network_pid: int) -> ThreadPoolExecutor:
+def open_thread(network_pid: int) -> ThreadPoolExecutor:
     """Return an executor that runs nothing unless it has entered the network namespace."""
 
     def enter_network() -> None:

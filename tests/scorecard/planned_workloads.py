@@ -182,6 +182,7 @@ REPLICATED_MARIADB = Subject(
         service="db",
         prepare=_prepare_mariadb("mariadb-settings", _read_example("mariadb-sql")) + _MARIADB_REPLICA,
         recipe=_build_recipe("mariadb-services", "db", _SERVERS["mariadb"].address),
+        unit="",  # the recipes for OCF agents disable it
         mountpoint="",
     ),
     _MARIADB_PARAMETER,
@@ -206,6 +207,7 @@ REPLICATED_REDIS = Subject(
         service="cache",
         prepare=_REDIS,
         recipe=_build_recipe("redis-services", "cache", _SERVERS["redis"].address),
+        unit="",
         mountpoint="",
     ),
     Change("cache socket_name=changed.sock", "redis-cli -s /run/redis/changed.sock -a secret ping"),

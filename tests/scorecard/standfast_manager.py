@@ -1,4 +1,4 @@
-"""Standfast in the scorecard: default timers, a webhook, and the manual's recipes."""
+"""Standfast in the scorecard: default settings, units as Debian leaves them, a webhook, and the manual's recipes."""
 
 import compileall
 import json
@@ -19,16 +19,6 @@ from standfast.wire.control.protocol import Status
 from standfast.wire.control.replicas import FailoverRisk
 from standfast.wire.health import Problem, Severity
 
-# The machines boot one after another, so the first must not fence the others.
-_CONF = """<cluster name="scorecard" config_version="1">{cman}<fence_daemon post_join_delay="90"/>
-<clusternodes>{nodes}</clusternodes>
-<fencedevices><fencedevice name="power" agent="fence_lab" ipaddr="{directory}/power"/></fencedevices>
-<rm/></cluster>
-"""
-_NODE = """<clusternode name="vapp{0}" nodeid="{0}">
-<fence><method name="power"><device name="power" port="vapp{0}" action="off"/></method></fence></clusternode>
-"""
-
 
 class Standfast:
     """See `Manager`."""
@@ -47,9 +37,7 @@ class Standfast:
         compileall.compile_dir(ROOT / "src", rx=re.compile("/tests/"), quiet=2)
 
     def install(self, lab: Lab, node: BootedMachine) -> None:
-        cman = '<cman two_node="1" expected_votes="1"/>' if len(lab.nodes) == 2 else ""
-        nodes = "".join(_NODE.format(number + 1) for number in range(len(lab.nodes)))
-        node.install(conf=_CONF.format(cman=cman, nodes=nodes, directory=lab.directory))
+        _install_without_device(lab, node)
         node.put("/etc/cluster/alerts.toml", '[[hook]]\nurl = "http://{}:{}/"\n'.format(*WEBHOOK), 0o600)
         node.put(
             "/etc/systemd/system/standfast-alerts.service.d/checkout.conf",
@@ -66,8 +54,22 @@ class Standfast:
             )
         for node in lab.nodes if self.sends_alerts else ():
             node.must("systemctl", "enable", "--now", "standfast-alerts")
+        self.add_fencing(lab)
+        # As in an installation, a unit stays enabled even if its start fails.
+        units = [workload.unit for workload in lab.workloads if workload.unit]
+        script = "".join(
+            f"systemctl --quiet enable {unit}; systemctl start {unit} || true\n" for unit in units
+        )
+        run_in_parallel(lambda node: lab.run_script(node, script), lab.nodes)
         for workload in lab.workloads:
             lab.run_script(first, workload.recipe)
+
+    def add_fencing(self, lab: Lab) -> None:
+        """Add the lab's power switch. A machine that it has fenced stays off until the test boots it."""
+        ports = " ".join(f"--node {node.name} port={node.name} action=off" for node in lab.nodes)
+        lab.run_script(
+            lab.nodes[0], f"standfast fence device add power fence_lab ipaddr={lab.directory}/power {ports}"
+        )
 
     def forget_failures(self, lab: Lab) -> None:
         """Also empty the state of the alert service, which holds repeated alerts back."""
@@ -96,19 +98,17 @@ class Standfast:
 
 
 class RecipeStandfast(Standfast):
-    """See `FailureManager`. It has the configuration of `standfast cluster setup`, and what the recipe adds."""
+    """See `FailureManager`. It has only the fencing that the recipe adds, and sends no alerts."""
 
     sends_alerts = False
     daemon = "standfastd"
     status = "sh -c 'standfast status --summary; standfast replica status'"
 
     def install(self, lab: Lab, node: BootedMachine) -> None:  # type: ignore[explicit-override]
-        path = lab.directory / "cluster.conf"
-        if not path.exists():
-            names = [member.name for member in lab.nodes]
-            setup = (f"{sys.prefix}/bin/standfast", "cluster", "setup", "scorecard", *names)
-            subprocess.run((*setup, f"--file={path}"), check=True, capture_output=True)
-        node.install(conf=path.read_text())
+        _install_without_device(lab, node)
+
+    def add_fencing(self, lab: Lab) -> None:  # type: ignore[explicit-override]
+        """Do nothing: a setup that needs fencing has it in its recipe."""
 
     def forget_failures(self, lab: Lab) -> None:  # type: ignore[explicit-override]
         """Also return the service to its preferred node, or the failback would fall into a later failure."""
@@ -128,6 +128,16 @@ class RecipeStandfast(Standfast):
             for problem in problems
             if problem.severity < Severity.HINT
         ]
+
+
+def _install_without_device(lab: Lab, node: BootedMachine) -> None:
+    """Install a node with the cluster.conf that `standfast cluster setup` writes."""
+    path = lab.directory / "cluster.conf"
+    if not path.exists():
+        names = [member.name for member in lab.nodes]
+        setup = (f"{sys.prefix}/bin/standfast", "cluster", "setup", "scorecard", *names)
+        subprocess.run((*setup, f"--file={path}"), check=True, capture_output=True)
+    node.install(conf=path.read_text())
 
 
 def _find_command(problem: Problem) -> str:

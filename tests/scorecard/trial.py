@@ -134,7 +134,7 @@ def _wait_for_consequences(lab: Lab, event: Event) -> None:
 
 def _judge_outcome(lab: Lab, event: Event, workload: Workload, starts_before: list[int]) -> Iterator[str]:
     nodes = lab.locate_services()[workload]
-    if len(nodes) > 1:
+    if len(nodes) > 1 or (not workload.is_replicated and lab.count_running_nodes(workload) > 1):
         yield "runs twice"
     if lab.clients[workload].lost_writes:
         yield "lost writes"
@@ -150,7 +150,7 @@ def _judge_outcome(lab: Lab, event: Event, workload: Workload, starts_before: li
         yield "fenced"
     elif nodes != [lab.owner] and not (event.is_move or is_switchover):
         yield "moved"
-    elif starts > event.planned_starts + is_switchover:
+    elif starts > event.planned_starts + is_switchover + workload.is_replicated * event.copy_starts:
         yield "restarted"
     elif event.planned_starts and not starts:
         yield "no effect"

@@ -22,6 +22,7 @@ class Workload(NamedTuple):
     prepare: str  # a script for every node
     recipe: str  # a script for the first node, which creates the service
     package: str
+    unit: str = ""  # which Debian enables and starts when it installs the package
     mountpoint: str = ""  # of a shared disk, whose label is the name of the service
     is_replicated: bool = False
     answer_s_max: float = ANSWER_S_MAX  # how long its client waits for an answer
@@ -41,16 +42,15 @@ echo 'server { listen 10.1.4.161:80; listen 127.0.0.1:80; root /srv/www; }' >/et
 _APACHE = """
 printf 'ServerName apache\nListen 10.1.4.162:80\n' >/etc/apache2/ports.conf
 """
+# The web servers share the nodes, so each has port 80 of one address. HAProxy can also listen where that is absent.
 _HAPROXY = """
 cat >>/etc/haproxy/haproxy.cfg <<END
 frontend front
-    bind 10.1.4.165:80
+    bind 10.1.4.165:80 transparent
     no log
     monitor-uri /health
     http-request return status 200
 END
-mkdir /etc/systemd/system/haproxy.service.d
-printf '[Service]\nRestart=no\n' >/etc/systemd/system/haproxy.service.d/cluster.conf
 """
 _APPLICATION = r"""
 install /dev/stdin /usr/local/bin/{name} <<'END'
@@ -89,11 +89,11 @@ insert ignore into client.counter values (1, 0);
 create user if not exists client;
 grant all on client.* to client;
 END
-printf '[mysqld]\nskip-name-resolve\nbind-address=0.0.0.0\ninit-file=/etc/mysql/client.sql\n' \
+printf '[mysqld]\nskip-name-resolve\ninit-file=/etc/mysql/client.sql\n' \
     >/etc/mysql/mariadb.conf.d/90-client.cnf
 """
 _REDIS = """
-printf 'bind 0.0.0.0\nrequirepass secret\nappendonly yes\nappendfsync always\n' >>/etc/redis/redis.conf
+echo 'requirepass secret' >>/etc/redis/redis.conf
 """
 _POSTGRESQL = """
 pg_dropcluster $PG main
@@ -116,6 +116,7 @@ WORKLOADS = (
         prepare=_NGINX,
         recipe=read_recipe("nginx"),
         package="nginx",
+        unit="nginx.service",
         mountpoint="/srv/www",
     ),
     Workload(
@@ -128,6 +129,7 @@ WORKLOADS = (
         prepare=_APACHE,
         recipe=read_recipe("apache"),
         package="apache2",
+        unit="apache2.service",
         mountpoint="/var/www",
     ),
     Workload(
@@ -140,6 +142,7 @@ WORKLOADS = (
         prepare=_HAPROXY,
         recipe=read_recipe("haproxy"),
         package="haproxy",
+        unit="haproxy.service",
     ),
     Workload(
         name="process",
@@ -162,6 +165,7 @@ WORKLOADS = (
         prepare=_MARIADB,
         recipe=read_recipe("mariadb"),
         package="mariadb-server",
+        unit="mariadb.service",
         mountpoint="/var/lib/mysql",
     ),
     Workload(
@@ -174,6 +178,7 @@ WORKLOADS = (
         prepare=_REDIS,
         recipe=read_recipe("redis"),
         package="redis-server",
+        unit="redis-server.service",
         mountpoint="/var/lib/redis",
     ),
     Workload(
@@ -197,6 +202,7 @@ WORKLOADS = (
         prepare=_POSTGRESQL,
         recipe="standfast service adopt postgresql --replicas $OTHERS --address 10.1.4.150 --yes",
         package="postgresql-$PG",
+        unit="postgresql.service",
         is_replicated=True,
     ),
 )
