@@ -185,7 +185,7 @@ def test_triggers_stop_with_their_unit_and_enabled_ones_return_with_it(node: Boo
     assert node.run("systemctl", "is-active", *units).stdout.split() == ["inactive"] * 4
     assert agent(node, "systemd", "start", unit="winch").returncode == 0
     assert node.run("systemctl", "is-active", *units).stdout.split() == [*["active"] * 3, "inactive"]
-    assert "systemctl disable winch.timer" in agent(node, "systemd", "status", unit="winch").stdout
+    assert agent(node, "systemd", "status", unit="winch").stdout == ""
 
 
 def test_trigger_that_is_a_resource_loses_its_ordering_and_returns_with_its_unit(node: BootedMachine) -> None:

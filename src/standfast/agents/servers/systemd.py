@@ -1,6 +1,6 @@
 """The systemd resource: any unit of this machine's systemd, started and stopped by the cluster alone.
 
-The unit must not be enabled: systemd would start it at boot, on every node. Some units run nothing, and only wrap others,
+A guard keeps it from starting on other nodes (linux/unit_guard.py). Some units run nothing, and only wrap others,
 as Debian's postgresql.service does: then those are checked, and awaited. Source: systemctl(1); systemd.unit(5), PartOf=.
 
 A unit gets the resource's stop timeout instead of systemd's default of 90 seconds, unless it sets TimeoutStopSec=.
@@ -47,7 +47,11 @@ from standfast.agents.servers import server_process
 from standfast.agents.servers.control_group import list_unit_pids
 from standfast.agents.servers.reloaded_workers import require_new_workers
 from standfast.agents.servers.resource_processes import check_not_suspended, is_suspended
+from standfast.agents.servers.unit_permits import permit_unit, revoke_permit
+from standfast.linux.package_locks import is_package_manager_running
 from standfast.linux.process_table import ProcessToStop, read_process_name
+from standfast.linux.systemd import split_property
+from standfast.linux.unit_guard import Mark, has_mark
 from standfast.linux.waiting import pause, poll, repeat_until
 from standfast.resources.declaration import RELOAD_SERVER
 from standfast.wire.agent_calls import UNIT_UP, normalize_unit_name
@@ -56,6 +60,9 @@ ANSWER_S_MAX = 20.0  # how long to retry while systemd is unresponsive
 INSIST_S = 5.0  # how long to repeat a start or stop request that has no visible effect
 QUICK_S = 0.5  # a unit that stops within this time needs no more than systemd gives it
 RELOAD_S = 2.0  # how long a reloaded unit must stay up; an ExecReload= that sends a signal always succeeds
+RESTART_S_MAX = (
+    180.0  # how long a monitor waits for a restart; systemd's default timeouts for a stop and a start
+)
 SLOW_START_S = 2.0  # a start that takes longer is worth the reloads that lift systemd's timeout
 
 _Job = Literal["Start", "Stop"]
@@ -126,6 +133,7 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
         raise OperationError(
             Exit.NOT_INSTALLED, f"{unit} is {found.get('LoadState', 'unknown')} on this node; install it"
         )
+    permit_unit(env, unit)
     if found.get("ActiveState") != "active":
         # A socket cannot start after its service.
         for trigger in (
@@ -192,9 +200,8 @@ def _explain_failed_start(env: Mapping[str, str], unit: str, found: Mapping[str,
 
 
 def _list_units(found: Mapping[str, str], name: str) -> list[str]:
-    """Return the sorted units of a property. systemctl quotes a name that contains an escape sequence."""
-    words = found.get(name, "").split()
-    return sorted(word[1:-1].replace("\\\\", "\\") if word.startswith('"') else word for word in words)
+    """Return the sorted units of a property."""
+    return sorted(split_property(found.get(name, "")))
 
 
 def _list_triggers(found: Mapping[str, str]) -> list[str]:
@@ -333,6 +340,7 @@ def _check_target(env: Mapping[str, str], unit: str, found: Mapping[str, str], o
 
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
     unit = _get_unit_name(env)
+    revoke_permit(env, unit)
     found = _read_unit_properties(env, unit)
     if found.get("LoadState") == "not-found" and found.get("ActiveState") in _DOWN:
         raise OperationError(Exit.NOT_INSTALLED, f"{unit} is not installed on this node")
@@ -488,10 +496,26 @@ def _stop_with_timeout(env: Mapping[str, str], unit: str, limit_s: float) -> tup
     return (state, "") if state in _DOWN else None
 
 
+def _await_restart(env: Mapping[str, str], unit: str) -> dict[str, str]:
+    """Return a unit's properties once a restart by an operator or a package has ended, or the monitor's time is up.
+
+    Some packages stop their unit before an upgrade, and start it afterwards. A crash leaves no job, and is not awaited.
+    """
+
+    def is_settled(found: Mapping[str, str]) -> bool:
+        if found.get("ActiveState") in UNIT_UP or not has_mark(unit, Mark.STARTED):
+            return True
+        is_stopped = found.get("ActiveState") == "inactive" and found.get("Result") == "success"
+        return not (found.get("Job") or (is_stopped and is_package_manager_running()))
+
+    limit_s = min(RESTART_S_MAX, time_left_s(env))
+    return repeat_until(lambda: _read_unit_properties(env, unit), is_settled, limit_s, _PAUSE_S)
+
+
 def _status(env: Mapping[str, str], out: TextIO) -> None:
     unit = _get_unit_name(env)
     try:
-        found = _read_unit_properties(env, unit)
+        found = _await_restart(env, unit)
     except OperationError as failure:
         if server_process.find_main_pid(env) is None:
             raise
@@ -503,10 +527,6 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
             Exit.NOT_RUNNING,
             f"{unit} is {state} ({found.get('SubState')}, {found.get('Result')}); see: journalctl -u {unit}",
         )
-    if found.get("UnitFileState") in _ENABLED:
-        warn(out, f"{unit} also starts at boot; disable it with: systemctl disable {unit}")
-    for trigger in _list_enabled_triggers(env, found):
-        warn(out, f"{trigger} can start {unit} at boot; disable it with: systemctl disable {trigger}")
     if _is_grouping_unit(found):
         found = _check_wrapped_units(env, unit, found, out)
     elif unit.endswith(".target"):
