@@ -2,7 +2,7 @@
 
 Servers usually print the cause first and a generic message, such as "Aborting", last.
 
-Source: the severities of PostgreSQL's, MariaDB's, Apache's and nginx's logs; strerror(3).
+Source: the severities of PostgreSQL's, MariaDB's, Apache's, nginx's and Redis's logs; strerror(3).
 """
 
 import re
@@ -11,6 +11,10 @@ from collections.abc import Sequence
 _FRAME = re.compile(r"\t+(at |\.\.\. )")  # Java stack frames give the location, not the cause
 _TRACE = re.compile(r"Caused by: |Traceback \(most recent call last\)")  # these end with the cause
 _SEVERE = re.compile(r"\b(FATAL|PANIC): |\[ERROR\]|[\[:](emerg|alert|crit)\]|\bFATAL CONFIG")
+# Redis marks errors with "#", as it does some routine lines.
+_REDIS_ERROR = re.compile(
+    r"^\d+:[MSCX] [^#]{20,30} # .*?\b(?i:error|fail(ed|ure)?|short read|can't|cannot|unable|bad|wrong|unexpected)\b"
+)
 _HARMLESS = re.compile(
     r"\bwarn(ing)?\b|\[Note\]|the database system is (starting|shutting|not yet)", re.IGNORECASE
 )
@@ -31,7 +35,7 @@ def extract_failure_reason(lines: Sequence[str]) -> str:
     if any(map(_TRACE.match, said)):
         return said[-1]
     grave = [line for line in said if not _HARMLESS.search(line)]
-    firsts = {next(filter(pattern.search, grave), "") for pattern in (_OF_SYSTEM, _SEVERE)}
+    firsts = {next(filter(pattern.search, grave), "") for pattern in (_OF_SYSTEM, _SEVERE, _REDIS_ERROR)}
     return "; ".join(line for line in dict.fromkeys(grave) if line in firsts) or said[-1]
 
 

@@ -7,6 +7,7 @@ Source: proc_pid_stat(5), pidfd_open(2).
 """
 
 import grp
+import io
 import math
 import os
 import pwd
@@ -15,7 +16,7 @@ import subprocess
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import TextIO
+from typing import NoReturn, TextIO
 
 from msgspec import Struct
 
@@ -24,6 +25,7 @@ from standfast.agents.contract import (
     Exit,
     OperationError,
     ProgramExitedError,
+    get_instance_name,
     locate_process_record,
     log_line,
     time_left_s,
@@ -61,7 +63,8 @@ class Command(Struct, frozen=True, kw_only=True):
 
     `low_ports` lets any user bind ports below 1024, as systemd units can. `output` is the distribution's file for the
     program's output. `logs` are files or directories that may explain a failed start. A `umask` of -1 keeps the
-    agent's. `oom_score_adjust` is ignored if the kernel refuses it, as in containers.
+    agent's. `oom_score_adjust` is ignored if the kernel refuses it, as in containers. `before_launch` is called only
+    when the program is about to be executed, and not for a validation or a reload.
     """
 
     words: tuple[str, ...]
@@ -75,6 +78,7 @@ class Command(Struct, frozen=True, kw_only=True):
     limits: tuple[Limit, ...] = ()
     umask: int = -1
     oom_score_adjust: int = 0
+    before_launch: Callable[[], None] = lambda: None
 
 
 def find_main_pid(env: Mapping[str, str]) -> int | None:
@@ -131,17 +135,17 @@ def start_server(
     with program_output.open_output(program_output.output_path(env), out) as output:
         begins_at = output.seek(0, os.SEEK_END)
         if find_main_pid(env) is None:
+            command.before_launch()
             _launch(env, command, output.fileno())
         for _ in poll(within_s, _POLL_S):
             pid = find_main_pid(env)
             if pid is None or is_ready():
                 break
         else:
-            program_output.report_failure_output(env, output, begins_at, out)
-            stop_server(env, out, wait_s=FAILED_S)
-            raise OperationError(
-                Exit.GENERIC, f"{command.words[0]} was not ready after {within_s:.0f} s and was stopped"
+            cause = program_output.report_failure_output(
+                env, output, begins_at, out, program_output.read_new_log_lines(command.logs, logged)
             )
+            _abandon_start(env, out, f"{command.words[0]} was not ready after {within_s:.0f} s", cause)
         if pid is None:
             if command.logs:  # one of the remaining processes may still be writing its log
                 wait_until(lambda: not resource_processes.list_resource_pids(env), LOG_WAIT_S, _POLL_S)
@@ -155,6 +159,25 @@ def start_server(
             )
     record_process_signature(env, pid)
     log_line(out, f"{command.words[0]} is running as process {pid}")
+
+
+def _abandon_start(env: Mapping[str, str], out: TextIO, failure: str, cause: str) -> NoReturn:
+    """Stop a program that has not become ready, and raise OperationError with the `cause` from its output.
+
+    The daemon quotes the agent's last line, and may time the agent out during the stop. So the cause is written before
+    the stop too, and the stop's own messages are held back until it has ended.
+    """
+    logged = f"; it logged: {cause}" if cause else ""
+    log_line(out, f"{get_instance_name(env)}: {failure}{logged}")
+    messages = io.StringIO()
+    try:
+        stop_server(env, messages, wait_s=FAILED_S)
+    except OperationError as error:
+        raise OperationError(error.status, f"{failure}{logged}; {error}") from None
+    finally:
+        for line in messages.getvalue().splitlines():
+            log_line(out, line)
+    raise OperationError(Exit.GENERIC, f"{failure} and was stopped{logged}")
 
 
 def stop_server(

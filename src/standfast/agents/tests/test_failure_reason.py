@@ -4,6 +4,8 @@ import pytest
 
 from standfast.agents.failure_reason import extract_exit_reason, extract_failure_reason
 
+REDIS = "71:M 09 Jan 2027 12:00:00.123"
+
 
 @pytest.mark.parametrize(
     ("lines", "reason"),
@@ -14,6 +16,16 @@ from standfast.agents.failure_reason import extract_exit_reason, extract_failure
         (["FATAL:  the database system is starting up", "PANIC:  c", "LOG:  shut down"], "PANIC:  c"),
         (["LOG: d: Permission denied", "FATAL:  e", "bye"], "LOG: d: Permission denied; FATAL:  e"),
         (["[ERROR] f", "Caused by: g", "Caused by: h", "\tat i"], "Caused by: h"),
+        (
+            [
+                "[info] 0 already expired",
+                f"{REDIS} # WARNING Memory overcommit must be enabled! Without it, a save may fail",
+                f"{REDIS} # Server initialized",
+                f"{REDIS} # Short read or OOM loading DB.",
+                f"{REDIS} # Internal error in RDB reading",
+            ],
+            f"{REDIS} # Short read or OOM loading DB.",
+        ),
     ],
 )
 def test_reason_is_the_cause_and_not_the_farewell(lines: list[str], reason: str) -> None:
