@@ -5,6 +5,7 @@ from tests.fuzz.reader import Reader
 from tests.fuzz.reading import plain
 
 from standfast.agents.readiness.config_files import find_values
+from standfast.agents.servers import named, openldap
 from standfast.agents.servers.redis_persistence import CONFIG_BYTES_MAX, parse_directives
 from standfast.linux.files import FILE_BYTES_MAX
 from standfast.this_machine.own_configuration import TABLE_BYTES_MAX, parse_fstab_format
@@ -27,6 +28,24 @@ SERVER_READERS = (
         depth="–",
         sound=st.just(b'dir "/srv/a b"\nappendonly yes\n# comment\ninclude /etc/redis/*.conf\n'),
         read=plain(lambda data: list(parse_directives(data.decode(errors="replace")))),
+        is_cut_before=True,
+    ),
+    Reader(
+        name="`named.conf`, for the files that it names",
+        writer="an administrator",
+        bytes_max=FILE_BYTES_MAX,
+        depth="–",
+        sound=st.just(b'options { directory "d"; }; // a\nzone "z" { type secondary; file "f"; }; /* b */\n'),
+        read=plain(lambda data: named.parse_paths(data.decode(errors="replace"))),
+        is_cut_before=True,
+    ),
+    Reader(
+        name="slapd's configuration, for the files that it names",
+        writer="an administrator, or slapd",
+        bytes_max=FILE_BYTES_MAX,
+        depth="–",
+        sound=st.just(b'# comment\ninclude /a\ndirectory "/b"\nolcSyncrepl: tls_key=/c\n'),
+        read=plain(lambda data: list(openldap.parse_paths(data.decode(errors="replace")))),
         is_cut_before=True,
     ),
     Reader(

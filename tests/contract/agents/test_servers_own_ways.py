@@ -5,15 +5,18 @@ The agents have a network, a /run, a /srv, a /var/log and an /etc/postgresql of 
 
 import os
 import subprocess
+import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 from tests.contract.agents.fork_server import ForkServer, fork_server
 from tests.contract.agents.standing import Bench
-from tests.processes.agents.applications import MODULES, file
+from tests.processes.agents.applications import DATA, ENTRY, MODULES, SLAPD_CONF, ZONE, file
 from tests.support.distribution import POSTGRESQL_BINDIR, POSTGRESQL_VERSION
 from tests.support.waiting import eventually
+
+from standfast.agents.servers.server_process import find_main_pid
 
 pytestmark = [
     pytest.mark.lab,
@@ -34,6 +37,11 @@ innodb_log_file_size=4M
 innodb_buffer_pool_size=8M
 skip-grant-tables
 {more}
+"""
+UPDATED_ZONE = """options { directory "/srv/dns"; recursion no; dnssec-validation no; notify no; };
+controls { };
+// zone "old" { type primary; file "/etc/shadow"; };
+zone "test" { type primary; file "zone"; allow-update { localhost; }; };
 """
 HTTPD_CONF = f"""LoadModule mpm_event_module {MODULES}/mod_mpm_event.so
 LoadModule authz_core_module {MODULES}/mod_authz_core.so
@@ -197,6 +205,81 @@ def test_mariadb_that_does_not_start_says_why(machine: Machine, more: str) -> No
         "mariadb", "127.0.0.2", **mariadb(machine, "crane", "/run/mysqld/s", f"speed=9\n{more}")
     )
     assert (status, "unknown variable 'speed=9'" in text.splitlines()[-1]) == (1, True), text
+
+
+def test_mariadb_whose_start_times_out_says_why(machine: Machine) -> None:
+    given = mariadb(machine, "first", "/run/mysqld/s")
+    assert machine.start("mariadb", "127.0.0.2", **given)[0] == 0
+    machine.bench.given_s = 8
+    status, text = machine.start("mariadb", "127.0.0.3", **given | {"name": "second"})
+    machine.bench.given_s = 60
+    assert (status != 0, "Can't lock aria control file" in text.splitlines()[-1]) == (True, True), text
+
+
+def find_server_user(machine: Machine, kind: str) -> str:
+    pid = find_main_pid(machine.bench.environment(kind))
+    return machine.shell(f"ps -o user= -p {pid}")
+
+
+def test_slapd_that_ran_as_root_keeps_its_data_as_the_distribution_user(machine: Machine) -> None:
+    machine.shell(
+        "install -d -o openldap /srv/db",
+        file("/srv/slapd.conf", SLAPD_CONF.replace(f"{DATA}/openldap", "/srv")),
+    )
+    given, client = {"config_file": "/srv/slapd.conf"}, "-x -H ldap://127.0.0.2 -D cn=admin,dc=test -w secret"
+    assert machine.start("openldap", "127.0.0.2", **given, slapd_options="-u root")[0] == 0
+    machine.shell(f"printf '{ENTRY}' | ldapadd {client}")
+    assert find_server_user(machine, "openldap") == "root"
+    machine.bench.agent("openldap", "stop", **given)
+    assert machine.start("openldap", "127.0.0.2", **given)[0] == 0
+    assert find_server_user(machine, "openldap") == "openldap"
+    machine.shell(f"ldapsearch {client} -b dc=test | grep row", f"ldapdelete {client} dc=test")
+
+
+@pytest.mark.parametrize(
+    ("setup", "obstacle"),
+    [
+        ("chown root /srv/db", "cannot write to /srv/db"),
+        ("chmod 600 /srv/slapd.conf", "cannot read /srv/slapd.conf"),
+    ],
+)
+def test_slapd_whose_files_need_root_still_starts(machine: Machine, setup: str, obstacle: str) -> None:
+    machine.shell(
+        "install -d -o openldap /srv/db",
+        file("/srv/slapd.conf", SLAPD_CONF.replace(f"{DATA}/openldap", "/srv")),
+        setup,
+    )
+    status, text = machine.start("openldap", "127.0.0.2", config_file="/srv/slapd.conf")
+    assert (status, find_server_user(machine, "openldap"), obstacle in text) == (0, "root", True), text
+
+
+@pytest.fixture(name="public_folder")
+def _public_folder() -> Iterator[Path]:
+    """A prefix below which a server's user can read generated files, unlike below `tmp_path`."""
+    with tempfile.TemporaryDirectory() as name:
+        Path(name).chmod(0o755)
+        yield Path(name)
+
+
+def test_named_that_ran_as_root_keeps_its_updates_as_the_distribution_user(
+    public_folder: Path, machine: Machine
+) -> None:
+    def add_record(name: str) -> None:
+        machine.shell(f"printf 'server 127.0.0.1\\nupdate add {name}.test 60 TXT row\\nsend\\n' | nsupdate")
+
+    machine.shell(
+        "install -d -m 775 -g bind /srv/dns",
+        file("/srv/named.conf", UPDATED_ZONE),
+        file("/srv/dns/zone", ZONE),
+    )
+    given, machine.bench.folder = {"config_file": "/srv/named.conf"}, public_folder
+    assert machine.start("named", "127.0.0.1", **given, named_options="-u root")[0] == 0
+    add_record("old")
+    machine.bench.agent("named", "stop", **given)
+    status, text = machine.start("named", "127.0.0.1", **given)
+    assert (status, find_server_user(machine, "named")) == (0, "bind"), text
+    add_record("new")
+    assert machine.shell("dig +short @127.0.0.1 old.test TXT new.test TXT").split() == ['"row"', '"row"']
 
 
 def test_apache_that_does_not_start_says_why(machine: Machine) -> None:

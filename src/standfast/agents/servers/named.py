@@ -4,24 +4,36 @@ The generated configuration still includes the files that need no change, so tha
 Source: named.conf(5).
 """
 
-import pwd
+import os
 import re
 import shlex
 import signal
-import stat
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
 from typing import TextIO
 
+from msgspec.structs import replace
+
 from standfast.agents.contract import Exit, OperationError, is_parameter_true, parameter, run
 from standfast.agents.servers import server_agent
+from standfast.agents.servers.distribution_user import (
+    FileUse,
+    Permissions,
+    choose_user,
+    find_distribution_user,
+    find_user_option,
+)
 from standfast.agents.servers.listening import ProtocolProbe
 from standfast.agents.servers.server_process import Command
 from standfast.agents.servers.unit_environment import ENVIRONMENT_FILES, read_optional_env_files
+from standfast.linux.files import FILE_BYTES_MAX
 
 PACKAGE = "bind9"
 USUAL = ("/etc/named.conf", "/etc/bind/named.conf")
+USERS = ("bind", "named")  # Debian's and Red Hat's
 
 _QUESTION = bytes.fromhex("0011 5374 0000 0001 0000 0000 0000 00 0002 0001")  # NS query for "."; RFC 1035
 _LENGTHS = tuple(bytes([high]) for high in range(16))  # an answer begins with its length
@@ -33,24 +45,38 @@ _EVERYWHERE = re.compile(
 )  # these match every local address
 _PID_FILE = re.compile(r"^[ \t]*pid-file\b[^;]*;", re.MULTILINE)
 _OPTIONS = re.compile(r"^([ \t]*options\s*\{)", re.MULTILINE)
+_STRING_OR_COMMENT = re.compile(r'("[^"]*")|(?://|#)[^\n]*|/\*.*?(?:\*/|\Z)', re.DOTALL)
+_BLOCK = re.compile(r"\b(?=(?:zone|channel|view)\s|options\b)")
+_PATH_SETTING = re.compile(r'(?<![\w-])([\w-]{0,30}(?:file|directory|journal|keytab))\s+"([^"\0]{1,1000})"')
+_UPDATED_ZONE = re.compile(
+    r"allow-update\s*\{(?!\s*\"?none)|update-policy|dnssec-policy(?!\s+\"?none)|auto-dnssec|inline-signing\s+yes"
+    r"|type\s+(?:slave|secondary|stub|mirror)"
+)
+_ZONE_SUFFIXES = (".jnl", ".jbk", ".signed", ".signed.jnl")
+_STATE_FILES = ("managed-keys.bind*", "*.mkeys*", "*.nz[fd]*", "K*.key", "K*.private", "K*.state")
 
 
-def _build_command(env: Mapping[str, str], _out: TextIO) -> Command:
+def _build_command(env: Mapping[str, str], out: TextIO) -> Command:
     config = Path(server_agent.require_existing_file(env, "config_file", *USUAL))
     directory = parameter(env, "named_working_dir")
     base = Path(directory) if Path(directory).is_dir() else config.parent
     options = shlex.split(parameter(env, "named_options"))
-    users = [
-        word[2:] or "".join(options[at : at + 1]) for at, word in enumerate(options, 1) if word[:2] == "-u"
-    ]
-    user = users[-1] if users else ""
+    explicit_user = find_user_option(options)
+    default_user = "" if explicit_user else find_distribution_user(USERS)
+    user = explicit_user or default_user
+
+    def read(name: str) -> str:
+        return (base / name).read_text(errors="surrogateescape")
+
     try:
+        original = config.read_text(errors="surrogateescape")
         text = generate_config(
-            config.read_text(errors="surrogateescape"),
-            lambda name: (base / name).read_text(errors="surrogateescape"),
+            original,
+            read,
             server_agent.get_service_addresses(env),
             lambda name: Path(name).is_relative_to(config.parent) and _can_server_user_read(user, Path(name)),
         )
+        files = list_used_files(_inline_includes(original, read, lambda _: False, 0), base)
     except server_agent.IncludeDepthError:
         raise OperationError(
             Exit.NOT_CONFIGURED, f"{config} includes itself; fix its include lines"
@@ -63,12 +89,14 @@ def _build_command(env: Mapping[str, str], _out: TextIO) -> Command:
         server_agent.run_syntax_check(config, ("named-checkconf", str(file)), "bind9-utils")
 
     server_agent.write_validated_config(own, text, check, user)
-    server_agent.create_run_directory("/run/named", "bind")
+    choice = choose_user(default_user, replace(files, read=(*files.read, own)))
+    server_agent.create_run_directory("/run/named", user or "bind")
     program = server_agent.find_program(
         PACKAGE, *(("named-sdb",) if is_parameter_true(env, "named_sdb") else ()), "named"
     )
     return Command(
-        words=(program, "-f", "-c", str(own), *options),
+        words=(program, "-f", "-c", str(own), *choice.options, *options),
+        before_launch=partial(choice.apply, env, out),
         directory=str(base),
         environment=read_optional_env_files(ENVIRONMENT_FILES["named"]),
         package=PACKAGE,
@@ -77,19 +105,42 @@ def _build_command(env: Mapping[str, str], _out: TextIO) -> Command:
 
 def _can_server_user_read(user: str, file: Path) -> bool:
     """Return whether the server can read a file after it has dropped root privileges."""
-    try:
-        who = pwd.getpwnam(user or "root")
-    except KeyError:
-        return False
+    with suppress(LookupError):
+        return Permissions(user or "root").allows(file, os.R_OK)
+    return False
 
-    def allows(path: Path, bit: int) -> bool:
-        found = path.stat()
-        shift = 6 if found.st_uid == who.pw_uid else 3 if found.st_gid == who.pw_gid else 0
-        return bool(found.st_mode >> shift & bit)
 
-    return allows(file, stat.S_IROTH) and all(
-        allows(directory, stat.S_IXOTH) for directory in file.resolve().parents
-    )
+def parse_paths(text: str) -> list[tuple[str, str]]:
+    """Return the settings that name files, each with its value. For `file`, the setting is the kind of file instead."""
+    found = []
+    for block in _BLOCK.split(_STRING_OR_COMMENT.sub(r"\1", text)):
+        kind = "updated zone" if _UPDATED_ZONE.search(block) else "zone"
+        kind = "log" if block.startswith("channel") else kind
+        found += [
+            (kind if setting == "file" else setting, name) for setting, name in _PATH_SETTING.findall(block)
+        ]
+    return found
+
+
+def list_used_files(text: str, base: Path) -> FileUse:
+    """Return the files that a configuration without includes makes the server use. It starts in `base`."""
+    settings = parse_paths(text[:FILE_BYTES_MAX])
+    home = base / dict(settings).get("directory", ".")
+    read, written, directories = list[Path](), [home], [home]
+    for setting, name in settings:
+        path = home / name
+        if setting in {"key-directory", "managed-keys-directory"}:
+            directories.append(path)
+        elif setting in {"journal", "log", "dump-file", "statistics-file"}:
+            written.append(path)
+        elif setting == "updated zone":
+            written += (path.parent, path)
+        elif setting not in {"pid-file", "directory"}:
+            read.append(path)
+        if setting.endswith("zone"):  # the options may allow updates of any zone
+            written += filter(os.path.exists, (Path(f"{path}{suffix}") for suffix in _ZONE_SUFFIXES))
+    written += (file for directory in directories for name in _STATE_FILES for file in directory.glob(name))
+    return FileUse(read=(*read, *directories), written=tuple(written))
 
 
 def generate_config(

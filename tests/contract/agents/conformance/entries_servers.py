@@ -129,7 +129,6 @@ NAMED_OPTIONS = """options {
 ZONE_STATEMENT = 'zone "%s" { type primary; file "/var/lib/bind/zone"; };\n'
 NAMED = Entry(
     type="named",
-    parameters={"named_options": "-u bind"},
     setup=file("/etc/bind/named.conf.options", NAMED_OPTIONS)
     + file("/etc/bind/named.conf.local", ZONE_STATEMENT % "test")
     + file("/var/lib/bind/zone", ZONE),
@@ -166,10 +165,7 @@ SAMBA = Entry(
 
 OPENLDAP = Entry(
     type="openldap",
-    parameters={
-        "url_list": "ldap:/// ldapi:/// ldap://127.0.0.1:390",
-        "slapd_options": "-u openldap -g openldap",
-    },
+    parameters={"url_list": "ldap:/// ldapi:/// ldap://127.0.0.1:390"},
     serves="for url in ldap://$ADDRESS ldapi:/// ldap://127.0.0.1:390; do ldapwhoami -x -H $url; done\n"
     + require_closed(390),
     samples=list_samples("/etc/ldap/slapd.d/cn=config.ldif", "olcThreads: many"),
