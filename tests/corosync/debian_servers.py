@@ -116,7 +116,7 @@ SERVERS = (
         # These machines' root is a chroot, in which the kernel makes no user namespace.
         before="mkdir /etc/systemd/system/redis-server.service.d\n"
         + _file("/etc/systemd/system/redis-server.service.d/chroot.conf", "[Service]\nPrivateUsers=no\n")
-        + _file("/etc/redis/redis.conf", "requirepass secret\nappendonly yes\nappendfsync always\n"),
+        + _file("/etc/redis/redis.conf", "requirepass secret\n"),
         write=f"{_REDIS} rpush t r{{n}}",
         read=f"{_REDIS} lrange t 0 -1",
         reload=f"{_REDIS} config set maxclients 77; {_REDIS} config rewrite",

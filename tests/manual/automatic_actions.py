@@ -90,7 +90,7 @@ def _list_restarts() -> Iterator[Row]:
     yield "A node boots, or a service is added", "stop what the cluster has not started", "at once", ""
     yield (
         "A process does not exit during a stop",
-        "kill it, except Redis",
+        "kill it, except a Redis cache",
         f"up to {agent_call.RUN_S_MAX} s; {program_stop.FAILED_S:g} s for a server that does not respond",
         "shutdown_wait kill",
     )

@@ -29,6 +29,7 @@ from standfast.resources.value_rules import (
     Rule,
     declare_server_rules,
     expect_number,
+    make_choice_rule,
     make_identity_parameter_rule,
     make_predicate_check,
     make_seconds_rule,
@@ -228,7 +229,7 @@ NAMED = AgentDeclaration(
         _declare_config_file_parameter("/etc/named.conf", "/etc/bind/named.conf"),
         Parameter("named_sdb", "Run named-sdb if it is installed", default="0", content="boolean"),
         Parameter("named_working_dir", "Base directory for relative include paths", default="/var/named"),
-        Parameter("named_options", "Additional options for named, such as -u bind"),
+        Parameter("named_options", "Additional options for named; -u replaces the distribution's user"),
         Parameter(
             "update_source", "Without effect: set transfer-source in named.conf instead", reconfig=True
         ),
@@ -256,7 +257,7 @@ OPENLDAP = AgentDeclaration(
             "URLs to listen on; a URL without a host applies to each service address",
             default="ldap:///",
         ),
-        Parameter("slapd_options", "Additional options for slapd, such as -u openldap"),
+        Parameter("slapd_options", "Additional options for slapd; -u replaces the distribution's user"),
         *_COMMON_PARAMETERS,
     ),
     actions=_DATABASE_ACTIONS,
@@ -345,7 +346,7 @@ NGINX = AgentDeclaration(
 REDIS = AgentDeclaration(
     type="redis",
     module="servers.redis",
-    shortdesc="Redis or Valkey, listening on the service's addresses; every stop saves the data",
+    shortdesc="Redis or Valkey, listening on the service's addresses; it keeps every acknowledged write",
     parameters=(
         declare_name_parameter("A name for the server", unique=True),
         _declare_config_file_parameter("/etc/redis/redis.conf", "/etc/valkey/valkey.conf or /etc/redis.conf"),
@@ -353,13 +354,23 @@ REDIS = AgentDeclaration(
         Parameter("user", "User to run as (default: redis, or valkey with Valkey's file)"),
         Parameter("program", "Server program (default: redis-server or valkey-server)"),
         Parameter("redis_options", "Additional options, such as --port 6380"),
+        Parameter(
+            "durable",
+            "0: a cache, which persists only as its configuration file says (default: 1)",
+            content="boolean",
+        ),
         SHUTDOWN_WAIT,
-        replace(KILL, default="no", shortdesc="yes: kill the server if it has not saved its data in time"),
+        replace(
+            KILL, shortdesc="Kill the server if it does not exit in time (default: only if it is durable)"
+        ),
         SERVICE_NAME,
     ),
     actions=_DATABASE_ACTIONS,
     maxinstances=1,
-    rules=declare_server_rules("redis_options"),
+    rules={
+        "durable": make_choice_rule(ParameterRole.START, "0 1 no yes false true off on", str.lower),
+        **declare_server_rules("redis_options"),
+    },
     program=RequiredProgram("redis-server", ("redis-server", "valkey-server"), unless="program"),
     units=("redis", "redis-server", "valkey", "valkey-server"),
     is_overridable=True,

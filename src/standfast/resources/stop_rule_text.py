@@ -39,7 +39,8 @@ def _describe_stop(node: ResourceNode, overridden_types: Collection[str], failur
     known = {parameter.name for parameter in agent.parameters}
     if "kill" not in known:
         return ""
-    is_spared = (node.get("kill") or "").strip().lower() in _NO
+    # A Redis cache is spared by default, because it has its latest writes only in memory.
+    is_spared = (node.get("kill") or node.get("durable") or "").strip().lower() in _NO
     end = failure if is_spared else "then it is killed, and unwritten data is lost"
     if "force_unmount" in known:
         if (node.get("force_unmount") or "").strip().lower() in _YES:

@@ -2,6 +2,8 @@
 
 import os
 import signal
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -11,15 +13,29 @@ from tests.contract.agents.standing import Bench
 from tests.processes.daemon.marked_processes import is_alive
 from tests.support.waiting import eventually
 
+from standfast.wire.resource_state import ResourceState, find_resource_state
+
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")
 
 REDIS = {"config_file": "/etc/redis/redis.conf", "directory": "/mnt/data"}
+CACHE = REDIS | {"durable": "0"}
 PREPARE = """
 install -d -o redis /var/log/redis; cp -a /etc/redis /mnt; mount --bind /mnt/redis /etc/redis
 mkdir /mnt/data; mount -t tmpfs -o size=16m,uid=$(id -u redis) none /mnt/data
 printf 'requirepass secret\\nsave ""\\nenable-debug-command yes\\n' >>/etc/redis/redis.conf
 """
 CLIENT = f"redis-cli --no-auth-warning -a secret -h {ADDRESS}"
+CONVERT_UNTIL = """
+import itertools, os, sys
+from standfast.agents.servers.redis_persistence import Persistence
+persistence, steps = Persistence("/etc/redis/redis.conf", ("--dir", "/mnt/data")), itertools.count()
+def crash(event, arguments):
+    is_change = event in {"os.link", "os.rename"} or (event == "open" and arguments[2] & os.O_WRONLY)
+    if is_change and next(steps) == int(sys.argv[1]):
+        os._exit(1)
+sys.addaudithook(crash)
+persistence.prepare_start_with_aof()
+"""
 
 
 @pytest.fixture(name="bench")
@@ -31,33 +47,210 @@ def _bench(tmp_path: Path) -> Iterator[Bench]:
         bench.agent("redis", "stop", **REDIS, kill="yes", shutdown_wait="1")
 
 
-def test_data_are_saved_at_a_stop_although_its_file_asks_for_none(bench: Bench) -> None:
-    assert bench.agent("redis", "start", **REDIS)[0] == 0
-    assert shell(bench, f"{CLIENT} set order 17; ss -Hltn | awk '{{print $4}}'") == f"OK\n{ADDRESS}:6379\n"
-    assert bench.agent("redis", "status", 10, **REDIS) == (0, "")
+def crash(bench: Bench) -> None:
+    """Kill the server, and stop the resource as a recovery does."""
+    pid = main_process(bench, "redis")
+    os.kill(pid, signal.SIGKILL)
+    assert eventually(lambda: not is_alive(pid))
+    assert bench.agent("redis", "stop", **REDIS)[0] == 0
+
+
+def start(bench: Bench, **parameters: str) -> None:
+    status, text = bench.agent("redis", "start", **parameters)
+    assert status == 0, text
+
+
+def save_order(bench: Bench, number: int, **parameters: str) -> None:
+    """Start the server, write a key, and stop the server."""
+    start(bench, **parameters)
+    assert shell(bench, f"{CLIENT} set order {number}") == "OK\n"
+    assert bench.agent("redis", "stop", **parameters) == (0, "")
+
+
+def read_state(bench: Bench, **parameters: str) -> ResourceState | None:
+    status, text = bench.agent("redis", "status", 10, **parameters)
+    assert status == 0, text
+    return find_resource_state(text)
+
+
+def test_acknowledged_write_survives_a_crash(bench: Bench) -> None:
+    start(bench, **REDIS)
+    settings = f"{CLIENT} config get appendfsync; {CLIENT} set order 17"
+    assert shell(bench, settings) == "appendfsync\nalways\nOK\n"
+    crash(bench)
+    start(bench, **REDIS)
+    assert shell(bench, f"{CLIENT} get order") == "17\n"
+
+
+@pytest.mark.parametrize(
+    ("parameters", "expected"),
+    [
+        (CACHE, "no everysec"),
+        (REDIS | {"redis_options": "--appendfsync everysec"}, "yes everysec"),
+        (REDIS | {"redis_options": "--appendonly no"}, "no always"),
+    ],
+)
+def test_explicit_settings_are_respected(bench: Bench, parameters: dict[str, str], expected: str) -> None:
+    start(bench, **parameters)
+    assert (
+        shell(bench, f"{CLIENT} config get appendonly; {CLIENT} config get appendfsync").split()[1::2]
+        == expected.split()
+    )
+
+
+def test_data_survive_each_change_between_cache_and_durable(bench: Bench) -> None:
+    for number, parameters in enumerate((CACHE, REDIS, CACHE, REDIS, REDIS), 1):
+        start(bench, **parameters)
+        assert shell(bench, f"{CLIENT} incr order") == f"{number}\n"
+        assert f"aof_enabled:{int(parameters is REDIS)}" in shell(bench, f"{CLIENT} info persistence")
+        assert bench.agent("redis", "stop", **parameters) == (0, "")
+
+
+def test_cache_loads_the_aof_after_a_crash_of_the_durable_server(bench: Bench) -> None:
+    save_order(bench, 16, **CACHE)
+    start(bench, **REDIS)
+    shell(bench, f"{CLIENT} incr order")
+    crash(bench)
+    start(bench, **CACHE)
+    assert shell(bench, f"{CLIENT} incr order") == "18\n"
+    bench.agent("redis", "stop", **CACHE)
+    start(bench, **CACHE)
+    assert shell(bench, f"{CLIENT} get order; {CLIENT} config get appendonly") == "18\nappendonly\nno\n"
+
+
+def test_conversion_survives_a_crash_at_each_step(bench: Bench) -> None:
+    """The agent is killed before each system call that changes the data directory, which also has an outdated AOF."""
+    save_order(bench, 16, **REDIS)
+    save_order(bench, 17, **CACHE)
+    shell(bench, "cp -a /mnt/data /mnt/before")
+    for step in range(20):
+        shell(bench, "find /mnt/data -mindepth 1 -delete; cp -a /mnt/before/. /mnt/data")
+        words = bench.command(sys.executable, "-c", CONVERT_UNTIL, str(step))
+        if subprocess.run(words, check=False).returncode == 0:
+            break
+        start(bench, **REDIS)
+        assert (step, shell(bench, f"{CLIENT} get order")) == (step, "17\n")
+        bench.agent("redis", "stop", **REDIS)
+    assert 5 <= step < 19
+
+
+def test_server_from_outside_the_cluster_keeps_its_snapshot_despite_an_old_aof(bench: Bench) -> None:
+    save_order(bench, 16, **REDIS)
+    save_order(bench, 17, **CACHE)
+    shell(bench, "rm /mnt/data/.standfast-*")
+    start(bench, **REDIS)
+    assert shell(bench, f"{CLIENT} get order") == "17\n"
+
+
+@pytest.mark.parametrize(("size", "cause"), [(0, "dump.rdb is empty"), (40, "Short read or OOM loading DB")])
+def test_damaged_snapshot_fails_the_start_until_it_is_restored(bench: Bench, size: int, cause: str) -> None:
+    save_order(bench, 17, **CACHE)
+    shell(bench, f"cp -a /mnt/data/dump.rdb /mnt/backup; truncate -s {size} /mnt/data/dump.rdb")
+    status, text = bench.agent("redis", "start", **REDIS)
+    assert (status, cause in text.splitlines()[-1]) == (1, True), text
+    shell(bench, "mv /mnt/backup /mnt/data/dump.rdb")
+    start(bench, **REDIS)
+    assert shell(bench, f"{CLIENT} get order") == "17\n"
+
+
+def test_failed_start_quotes_the_error_from_the_log(bench: Bench) -> None:
+    shell(bench, "touch /mnt/data/dump.rdb")
+    status, text = bench.agent("redis", "start", **CACHE)
+    assert (status, "Short read or OOM loading DB" in text.splitlines()[-1]) == (1, True), text
+
+
+def test_restored_snapshot_is_not_ignored(bench: Bench) -> None:
+    save_order(bench, 16, **REDIS)
+    shell(bench, "cp /mnt/data/dump.rdb /mnt/backup")
+    save_order(bench, 17, **REDIS)
+    shell(bench, "cp /mnt/backup /mnt/data/dump.rdb")
+    status, text = bench.agent("redis", "start", **REDIS)
+    assert (status, "remove /mnt/data/appendonlydir to load it" in text) == (6, True)
+    shell(bench, "rm -r /mnt/data/appendonlydir")
+    start(bench, **REDIS)
+    assert shell(bench, f"{CLIENT} get order") == "16\n"
+
+
+@pytest.mark.parametrize(
+    ("started", "stopped", "expected"),
+    [
+        (REDIS, REDIS, 0),
+        pytest.param(REDIS, REDIS | {"kill": "no"}, 150, marks=pytest.mark.long),
+        (CACHE, REDIS, 150),
+    ],
+    ids=["durable", "kill=no", "started without an AOF"],
+)
+def test_hung_server_is_killed_only_if_that_loses_nothing(
+    bench: Bench, started: dict[str, str], stopped: dict[str, str], expected: int
+) -> None:
+    start(bench, **started)
+    commands = "echo multi; yes debug sleep 1 | head -50; echo exec"  # a signal ends only one sleep
+    shell(bench, f"( ({commands}) | {CLIENT} ) >/mnt/replies 2>&1 &")
+    assert eventually(lambda: shell(bench, "cat /mnt/replies").count("QUEUED") == 50)
+    assert bench.agent("redis", "stop", **stopped, shutdown_wait="1")[0] == expected
+    if expected:
+        crash(bench)
+
+
+def test_durable_server_stops_on_a_full_disk(bench: Bench) -> None:
+    start(bench, **REDIS)
+    shell(bench, f"{CLIENT} set order 17; cat /dev/zero >/mnt/data/full")
     assert bench.agent("redis", "stop", **REDIS) == (0, "")
+    shell(bench, "rm /mnt/data/full")
+    start(bench, **CACHE)
+    assert shell(bench, f"{CLIENT} get order") == "17\n"
+
+
+def test_durable_server_on_a_full_disk_is_down_and_fails_only_once_there_is_space(bench: Bench) -> None:
+    start(bench, **REDIS)
+    pid = main_process(bench, "redis")
+    shell(bench, f"cat /dev/zero >/mnt/data/full; {CLIENT} set order 17")
+    assert eventually(lambda: not is_alive(pid))
+    state = read_state(bench, **REDIS)
+    assert state is not None
+    assert (state.is_outage, state.problem) == (True, "Redis has exited because /mnt/data is full")
+    shell(bench, "rm /mnt/data/full")
     assert bench.agent("redis", "status", **REDIS)[0] == 7
-    bench.agent("redis", "start", **REDIS)
+
+
+def test_server_that_refuses_writes_is_down_until_it_can_save(bench: Bench) -> None:
+    start(bench, **CACHE, redis_options="--save 3600 1")
+    shell(bench, f"cat /dev/zero >/mnt/data/full; {CLIENT} bgsave")
+    assert eventually(lambda: "MISCONF" in shell(bench, f"{CLIENT} set order 17"))
+    state = read_state(bench, **CACHE)
+    assert state is not None
+    assert (state.is_outage, "refuses writes" in state.problem) == (True, True)
+    shell(bench, f"rm /mnt/data/full; {CLIENT} save")
+    assert read_state(bench, **CACHE) == ResourceState()
+
+
+def test_data_are_saved_at_a_stop_although_its_file_asks_for_none(bench: Bench) -> None:
+    assert bench.agent("redis", "start", **CACHE)[0] == 0
+    assert shell(bench, f"{CLIENT} set order 17; ss -Hltn | awk '{{print $4}}'") == f"OK\n{ADDRESS}:6379\n"
+    assert bench.agent("redis", "status", 10, **CACHE) == (0, "")
+    assert bench.agent("redis", "stop", **CACHE) == (0, "")
+    assert bench.agent("redis", "status", **CACHE)[0] == 7
+    bench.agent("redis", "start", **CACHE)
     assert shell(bench, f"{CLIENT} get order") == "17\n"
 
 
 def test_one_that_cannot_save_is_not_killed_and_ends_when_it_can(bench: Bench) -> None:
-    bench.agent("redis", "start", **REDIS)
+    bench.agent("redis", "start", **CACHE)
     shell(bench, f"{CLIENT} set order 17; cat /dev/zero >/mnt/data/full")
-    status, text = bench.agent("redis", "stop", **REDIS, shutdown_wait="1")
+    status, text = bench.agent("redis", "stop", **CACHE, shutdown_wait="1")
     assert (status, "see its log for the cause (a full disk" in text) == (150, True)
     assert shell(bench, f"{CLIENT} get order; rm /mnt/data/full") == "17\n"
-    assert bench.agent("redis", "stop", **REDIS) == (0, "")
-    bench.agent("redis", "start", **REDIS)
+    assert bench.agent("redis", "stop", **CACHE) == (0, "")
+    bench.agent("redis", "start", **CACHE)
     assert shell(bench, f"{CLIENT} get order") == "17\n"
 
 
 def test_start_is_over_when_it_has_read_its_data(bench: Bench) -> None:
-    bench.agent("redis", "start", **REDIS)
+    bench.agent("redis", "start", **CACHE)
     shell(bench, f"{CLIENT} debug populate 2000; sed -i /^requirepass/d /etc/redis/redis.conf")
-    bench.agent("redis", "stop", **REDIS)
+    bench.agent("redis", "stop", **CACHE)
     slowly = "--key-load-delay 500 --loading-process-events-interval-bytes 1024 --protected-mode no"
-    assert bench.agent("redis", "start", **REDIS, redis_options=slowly)[0] == 0
+    assert bench.agent("redis", "start", **CACHE, redis_options=slowly)[0] == 0
     assert shell(bench, f"redis-cli -h {ADDRESS} dbsize") == "2000\n"
 
 
@@ -103,39 +296,27 @@ def test_disk_that_is_not_mounted_starts_nothing(bench: Bench) -> None:
 @pytest.mark.parametrize(
     ("old", "new", "crashes"), [("no", "yes", False), ("no", "yes", True), ("yes", "no", False)]
 )
-def test_node_with_the_previous_appendonly_mode_is_refused(
+def test_node_with_the_previous_appendonly_mode_loads_the_current_data(
     bench: Bench, old: str, new: str, crashes: bool
 ) -> None:
     shell(bench, f"echo 'include /mnt/*.conf' >>/etc/redis/redis.conf; echo appendonly {old} >/mnt/mode.conf")
-    assert bench.agent("redis", "start", **REDIS)[0] == 0
+    start(bench, **CACHE)
     shell(bench, f"{CLIENT} set order 16; {CLIENT} config set appendonly {new}")
     assert eventually(lambda: "aof_rewrite_in_progress:0" in shell(bench, f"{CLIENT} info persistence"))
     shell(bench, f"{CLIENT} set order 17")
     if crashes:
-        pid = main_process(bench, "redis")
-        os.kill(pid, signal.SIGKILL)
-        assert eventually(lambda: not is_alive(pid))
-    assert bench.agent("redis", "stop", **REDIS)[0] == 0
-    status, text = bench.agent("redis", "start", **REDIS)
-    assert (status, f"set appendonly {new} in /etc/redis/redis.conf on every node" in text) == (6, True)
-    shell(bench, f"echo appendonly {new} >/mnt/mode.conf")
-    assert bench.agent("redis", "start", **REDIS)[0] == 0
+        crash(bench)
+    assert bench.agent("redis", "stop", **CACHE)[0] == 0
+    start(bench, **CACHE)
     assert shell(bench, f"{CLIENT} get order") == "17\n"
 
 
-def test_appendonly_is_refused_while_the_data_are_only_in_a_snapshot(bench: Bench) -> None:
-    bench.agent("redis", "start", **REDIS)
-    bench.agent("redis", "stop", **REDIS)
-    status, text = bench.agent("redis", "start", **REDIS, redis_options="--appendonly yes")
-    assert (status, "would start empty" in text) == (6, True)
-
-
 def test_cancelled_shutdown_is_requested_again(bench: Bench) -> None:
-    bench.agent("redis", "start", **REDIS)
+    bench.agent("redis", "start", **CACHE)
     shell(bench, f"{CLIENT} debug populate 3; {CLIENT} config set rdb-key-save-delay 1000000")
     shell(bench, f"{CLIENT} config set appendonly yes; {CLIENT} config set rdb-key-save-delay 0")
-    assert bench.agent("redis", "stop", **REDIS) == (0, "")
-    assert bench.agent("redis", "start", **REDIS, redis_options="--appendonly yes")[0] == 0
+    assert bench.agent("redis", "stop", **CACHE) == (0, "")
+    assert bench.agent("redis", "start", **CACHE, redis_options="--appendonly yes")[0] == 0
     assert shell(bench, f"{CLIENT} dbsize") == "3\n"
 
 

@@ -142,15 +142,16 @@ def inspect_redis(server: RunningServer) -> ServerProfile:
     )
     files = _list_redis_config_files(config)
     known = _query_redis_settings(server, program, files)
-    notes = [] if known else ["CONFIG GET failed, so the settings were not checked: verify appendonly."]
+    notes = [] if known else ["CONFIG GET failed, so the settings were not checked."]
+    unit_notes = []  # the agent sets appendonly and appendfsync itself
     if known.get("appendonly") == "no":
-        notes.append(
+        unit_notes.append(
             "The server has appendonly no: a crash loses all writes since the last snapshot. Enable it at "
             'run time with "CONFIG SET appendonly yes" and "CONFIG REWRITE"; if you edit the file first, '
             "the server starts empty. Then copy the rewritten file to every node."
         )
     if known.get("appendfsync", "always") != "always" and known.get("appendonly") == "yes":
-        notes.append(f"The server has appendfsync {known['appendfsync']}, not always: {_LOST}.")
+        unit_notes.append(f"The server has appendfsync {known['appendfsync']}, not always: {_LOST}.")
     if known.get("protected-mode") == "yes" and not known.get("requirepass") and not known.get("aclfile"):
         notes.append("The server has no password and refuses remote clients: set requirepass.")
     make = "valkey" if "valkey" in config else "redis"
@@ -166,6 +167,7 @@ def inspect_redis(server: RunningServer) -> ServerProfile:
         data=(server.directory,),
         per_node_paths=(*files, *(known.get(name, "") for name in _REDIS_FILES)),
         notes=tuple(notes),
+        unit_notes=tuple(unit_notes),
     )
 
 

@@ -146,7 +146,12 @@ def propose_service(options: AdoptOptions) -> AdoptionPlan:
         survey = structs.replace(survey, notes=(*survey.notes, note))
     if options.as_unit or keeps_confinement:
         survey = structs.replace(
-            survey, type="systemd", attributes={"unit": unit}, units=(), takes_address=False
+            survey,
+            type="systemd",
+            attributes={"unit": unit},
+            units=(),
+            notes=(*survey.notes, *survey.unit_notes),
+            takes_address=False,
         )
     is_only = kind is not None and (options.server in kind.words or "@" not in unit)
     name = options.name or (

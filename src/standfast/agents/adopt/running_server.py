@@ -46,7 +46,7 @@ class ServerProfile(Struct, frozen=True, kw_only=True):
     `type` and `attributes` define its resource. `data` lists the directories that move with the service,
     `per_node_paths` the
     paths of which each node has its own copy, and `units` its additional units. `takes_address` means that its agent
-    binds it to the service's address.
+    binds it to the service's address. `unit_notes` apply only if the cluster runs its unit instead of its agent.
     """
 
     type: str
@@ -56,6 +56,7 @@ class ServerProfile(Struct, frozen=True, kw_only=True):
     users: tuple[str, ...] = ()
     units: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
+    unit_notes: tuple[str, ...] = ()
     takes_address: bool = True
 
 

@@ -50,6 +50,7 @@ from standfast.services.state.proposal import ServiceRequest
 from standfast.services.work import tasks as service_tasks
 from standfast.wire.guest_disks import GuestDisks
 from standfast.wire.operations import Operation
+from standfast.wire.protocol_versions import SAFE_DEFAULTS_SINCE
 
 
 class ServiceSubsystem(Subsystem):
@@ -109,6 +110,7 @@ class ServiceSubsystem(Subsystem):
         self.service_manager.walker.is_address_released = self.replicas.outages.is_address_released
         self.service_manager.walker.may_announce = self._may_announce
         self.service_manager.walker.may_self_fence = self._may_self_fence
+        self.service_manager.walker.has_safe_defaults = self._has_safe_defaults
         self.service_manager.walker.get_guest_disks = self._get_guest_disks
         self.service_manager.walker.get_conflict_response = lambda service: choose_conflict_response(
             get_participant().session.state, get_participant().own_work.get_service(service)
@@ -250,6 +252,10 @@ class ServiceSubsystem(Subsystem):
                 or participant.own_work.get_service(service).retry_delay_ms
             )
         )
+
+    def _has_safe_defaults(self) -> bool:
+        state = self._get_participant().session.state
+        return state is None or state.protocol >= SAFE_DEFAULTS_SINCE
 
     def _get_guest_disks(self, service: ServiceName) -> tuple[GuestDisks, ...]:
         state = self._get_participant().session.state

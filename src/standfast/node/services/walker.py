@@ -185,6 +185,7 @@ class ResourceTreeWalker:
         self.members: tuple[str, ...] = ()  # the names of the cluster's members
         self.get_replica_order: Callable[[ServiceName], ReplicaOrder] | None = None  # None outside a cluster
         self.may_self_fence: Callable[[ServiceName], bool] = lambda _: True
+        self.has_safe_defaults: Callable[[], bool] = lambda: True  # False while a member runs 0.4.0
         self.get_guest_disks: Callable[[ServiceName], tuple[GuestDisks, ...]] = lambda _: ()
         self.get_conflict_response: Callable[[ServiceName], ConflictResponse] = lambda _: (
             ConflictResponse.FAIL
@@ -602,6 +603,9 @@ class ResourceTreeWalker:
         is_served = program.path in BUILTIN_AGENTS
         if node.get(SELF_FENCE) and not self.may_self_fence(context.service):
             node = structs.replace(node, parameters=tuple({**dict(node.parameters), SELF_FENCE: "0"}.items()))
+        if program.path == "redis" and not node.get("durable") and not self.has_safe_defaults():
+            # After a crash of a durable server, the agent of 0.4.0 would refuse to start it.
+            node = structs.replace(node, parameters=tuple({**dict(node.parameters), "durable": "0"}.items()))
         surroundings = agent_call.build_agent_environment(
             node,
             call.operation,

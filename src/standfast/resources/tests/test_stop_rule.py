@@ -39,6 +39,8 @@ def resource(element: str) -> ResourceNode:
             '<systemd name="a" unit="a"/>',
             f"systemd:a has 10 min to exit, or the unit's own TimeoutStopSec; {KILLED}",
         ),
+        ('<redis name="a"/>', f"redis:a has 10 min to exit; {KILLED}"),
+        ('<redis name="a" durable="0"/>', f"redis:a has 10 min to exit; {FAILS}"),
         (f"{DISK}/>", f"fs:a waits up to 10 min for processes that use it; {FAILS}"),
         (f'{DISK} force_unmount="1"/>', f"fs:a gives each process that uses it 10 min to exit; {KILLED}"),
     ],
