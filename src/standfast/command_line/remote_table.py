@@ -114,7 +114,9 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast maintenance off", RemoteForm(_NODE, f"--force {_CHANGE}", dry_run="-n")),
     ("standfast cluster test", RemoteForm(_NODE, "--without --result --timeout --force --yes --json", dry_run="-n")),
     ("standfast rollout", RemoteForm(_NODE, requires="--json --redact")),
-    ("standfast rollout", RemoteForm(_NODE, "--without --may-stop --limit --force", requires="--reboot --no-wait", dry_run="-n")),
+    ("standfast rollout", RemoteForm(
+        _NODE, "--without --may-stop --limit --force", requires="--reboot --no-wait", dry_run="-n",
+    )),
     ("standfast fence check", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
     ("standfast fence drill", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
     ("standfast fence node", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
@@ -126,7 +128,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast support", RemoteForm(_CONFIG, "--since", requires="--json")),
     # A plan tells whether the file has the stored passwords, so it would confirm a guess.
     ("standfast plan", RemoteForm(_CONFIG, "<file> --json")),
-    ("standfast apply", RemoteForm(_CONFIG, f"<file> --plan --auto-version --force --rollback-on-failure {_CHANGE}", dry_run="-n")),
+    ("standfast apply", _edit("<file> --plan --auto-version")),
     ("standfast reconfigure", RemoteForm(_CONFIG, "<file> --yes")),
     ("standfast config get", RemoteForm(_CONFIG, f"<key> --effective {_ANY_CONFIG}")),
     ("standfast config set", _edit("<setting>")),
