@@ -103,7 +103,6 @@ STUCK_STOPS_SINCE = 7  # a primary with requires="quorum" is replaced although i
 PROVISIONAL_FORCE_SINCE = 7  # a forced promotion ends with its command
 OWN_FREEZES_SINCE = 7  # the end of a node's maintenance leaves a service frozen that had stopped before it
 CHECK_TRIAL_SINCE = 7  # a node runs a proposed health check for a plan
-AUTOSTART_FINDINGS_SINCE = 7  # a node reports for a plan which units it starts at boot
 EVACUATION_SINCE = 7  # no node is fenced for a move to a leaving one, and a stopped manager is an evacuation
 PROBATION_EVENTS_SINCE = 7  # the event log distinguishes a probation from the wait for an endpoint
 NO_METHOD_EVENT_SINCE = 7  # a victim without a fence method has one event instead of attempts

@@ -70,7 +70,6 @@ class CheckRequest(Struct, frozen=True, kw_only=True):
     running_here: frozenset[str] = frozenset()  # started services, whose file systems may be read
     running_elsewhere: frozenset[str] = frozenset()  # services of which nothing may run on this node
     is_proposal: bool = False  # the definitions are not active yet, so no monitor has checked them
-    is_for_plan: bool = False  # also report what the machine starts by itself
     runs_validate_all: bool = False  # of agents that are not built in; only on an operator's request
     service_timeout_s: float = 20.0  # a service whose check takes longer is unknown
     batch_timeout_s: float = 90.0  # services that are not checked by then are unknown
@@ -85,7 +84,7 @@ class FindingKind(StrEnum):
     POSSIBLE_DUPLICATE = (
         "possible-duplicate"  # one that must not be stopped; the daemon reports it as DUPLICATE
     )
-    AUTOSTART = "autostart"  # the machine starts the resource at boot; reported only for a plan
+    AUTOSTART = "autostart"  # an enabled unit, which only protocol 7 reports
 
 
 class ReadinessFinding(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -166,11 +166,6 @@ class Inspection:
         """Record a second instance that the daemon must not stop, because it may be the machine's own."""
         self._add_finding(Readiness.NOT_READY, cause, remedy, FindingKind.POSSIBLE_DUPLICATE)
 
-    def report_autostart(self, subject: str, disable_command: str) -> None:
-        """Record that this machine starts a unit at boot, wherever its service runs."""
-        cause = f"{subject} is enabled, so it would start outside the cluster at boot"
-        self._add_finding(Readiness.NOT_READY, cause, f"run: {disable_command}", FindingKind.AUTOSTART)
-
     def report_unknown(self, cause: str, remedy: str = "") -> None:
         """Record that a requirement cannot be checked. A `remedy` means that this is not normal."""
         self._add_finding(Readiness.UNKNOWN, cause, remedy)

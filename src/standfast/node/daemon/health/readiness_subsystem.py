@@ -49,7 +49,7 @@ from standfast.wire.control.readiness import (
     ReadinessQuestion,
 )
 from standfast.wire.health import Check, WarningFields
-from standfast.wire.protocol_versions import AUTOSTART_FINDINGS_SINCE, FINDING_KINDS_SINCE
+from standfast.wire.protocol_versions import FINDING_KINDS_SINCE
 from standfast.wire.readiness import (
     CheckRequest,
     FindingKind,
@@ -180,11 +180,7 @@ class ReadinessSubsystem(Subsystem):
             programs = self._runtime.setup.agents.programs
             services = [localize_agents(service, programs) for service in question.services]
             request = self._build_request(services, question.mount_points, question.timeout_s)
-            # The plan of an earlier release would take these findings for starts that fail.
-            request = replace(
-                request, is_proposal=True, is_for_plan=state.protocol >= AUTOSTART_FINDINGS_SINCE
-            )
-            found = await self._checker.run(request)
+            found = await self._checker.run(replace(request, is_proposal=True))
             not_ready = (
                 replace(result, facts=())
                 for result in found.values()
