@@ -4,10 +4,14 @@ from hypothesis import strategies as st
 from tests.fuzz.reader import Reader
 from tests.fuzz.reading import plain
 
-from standfast.cli.doctor.device_conflicts import SAVED_TARGETS_BYTES_MAX, parse_saved_targets
 from standfast.conf.storage import iscsi
 from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.decoding import UnreadableError
+from standfast.this_machine.saved_targets import (
+    SAVED_TARGETS_BYTES_MAX,
+    omit_saved_export,
+    parse_saved_targets,
+)
 
 _VALUES = {
     "name": b"data",
@@ -34,6 +38,13 @@ def _check_as_every_attribute(data: bytes) -> list[str]:
     return valid
 
 
+def _read_and_omit_export(data: bytes) -> set[str]:
+    target = _VALUES["target"].decode()
+    if rest := omit_saved_export(data, target, "data"):
+        assert omit_saved_export(rest, target, "data") is None
+    return parse_saved_targets(data)
+
+
 ISCSI_READERS = (
     Reader(
         name="an iSCSI portal, name or credential",
@@ -49,10 +60,13 @@ ISCSI_READERS = (
         writer="`targetcli`",
         bytes_max=SAVED_TARGETS_BYTES_MAX,
         sound=st.just(
-            b'{"storage_objects": [], "targets": [{"fabric": "iscsi", "wwn": "iqn.2005-03.com.example:a"}]}'
+            b'{"storage_objects": [{"name": "data"}], "targets": [{"wwn": "iqn.2005-03.com.example:data"}]}'
         ),
-        read=plain(parse_saved_targets),
+        read=plain(_read_and_omit_export),
         refuses=(UnreadableError,),
-        covers=("cli/doctor/device_conflicts.py:parse_saved_targets",),
+        covers=(
+            "this_machine/saved_targets.py:parse_saved_targets",
+            "this_machine/saved_targets.py:omit_saved_export",
+        ),
     ),
 )

@@ -146,8 +146,8 @@ def test_node_with_a_plain_drbd_resource_boots_without_its_peer(lab: StorageLab)
 
 def test_export_that_targetcli_has_restored_is_removed_by_a_stop(lab: StorageLab) -> None:
     lab.machines[0].shell(
-        f"{ISCSI_AGENT}export start; targetcli saveconfig; {ISCSI_AGENT}export stop;"
-        "targetctl restore; ls -d /sys/kernel/config/target/core/iblock_0/standfast-*;"
+        f"{ISCSI_AGENT}export start; targetcli saveconfig /tmp/saved.json; {ISCSI_AGENT}export stop;"
+        "targetctl restore /tmp/saved.json; ls -d /sys/kernel/config/target/core/iblock_0/standfast-*;"
         f'{ISCSI_AGENT}export stop; test -z "$(find /sys/kernel/config/target -name "standfast-*" -o -name "iqn.*")"'
     )
 

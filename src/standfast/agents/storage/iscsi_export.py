@@ -5,7 +5,10 @@ that it retries, never a missing LUN or a denied login, which would fail its I/O
 The iblock backend has no cache of its own, so a write is acknowledged only after the device has completed it.
 
 LIO is configured through configfs because targetcli saves its configuration, which would be restored at boot on a node
-that does not own the service. Source: kernel, drivers/target/iscsi/iscsi_target_nego.c; the configfs layout of rtslib.
+that does not own the service. If an administrator runs targetcli, the next monitor or stop removes the export from what
+it has saved.
+
+Source: kernel, drivers/target/iscsi/iscsi_target_nego.c; the configfs layout of rtslib.
 """
 
 from collections.abc import Mapping
@@ -19,8 +22,12 @@ from standfast.agents.contract import Exit, OperationError, parameter
 from standfast.agents.storage.disks import find_disk, wait_until_disk_unused
 from standfast.agents.storage.iscsi_common import load_kernel_modules, read_cluster, report_os_errors
 from standfast.conf.storage.iscsi import CLUSTER_INITIATORS, EXPORT, build_initiator_name, normalize_portal
+from standfast.decoding import UnreadableError
 from standfast.linux import kernel_calls
 from standfast.linux.block_device import DirectDisk, DiskError, is_in_use, read_attribute
+from standfast.linux.file_replacement import replace_file_durably
+from standfast.this_machine.saved_targets import SAVED_TARGETS, omit_saved_export, read_saved_targets
+from standfast.wire.paths import PREFIX_VARIABLE
 
 _CONFIGFS = Path("/sys/kernel/config")
 
@@ -89,6 +96,7 @@ def start(env: Mapping[str, str], out: TextIO) -> None:
 def stop(env: Mapping[str, str], out: TextIO) -> None:
     """Remove the target and release the device."""
     export = _Export(env)
+    _remove_saved_export(env, export, out)
     if export.is_foreign():
         contract.fail_precautionary_stop(f"target {export.target} was configured outside the cluster")
     if export.backstore.exists():
@@ -100,6 +108,7 @@ def stop(env: Mapping[str, str], out: TextIO) -> None:
 def status(env: Mapping[str, str], out: TextIO) -> None:
     """Check the target and read its device, and admit nodes that were added to the cluster."""
     export = _Export(env)
+    _remove_saved_export(env, export, out)
     if not export.is_serving():
         code = Exit.GENERIC if export.backstore.exists() else Exit.NOT_RUNNING
         raise OperationError(code, f"target {export.target} is not being served")
@@ -108,6 +117,22 @@ def status(env: Mapping[str, str], out: TextIO) -> None:
     except OperationError as error:
         contract.warn(out, str(error))
     _check_device(read_attribute(export.backstore / "udev_path"))
+
+
+def _remove_saved_export(env: Mapping[str, str], export: _Export, out: TextIO) -> None:
+    """Remove the export from targetcli's saved configuration, so that the next boot does not restore it."""
+    for name in SAVED_TARGETS:
+        path = Path(env.get(PREFIX_VARIABLE) or "/", name)
+        try:
+            if rest := omit_saved_export(read_saved_targets(path), export.target, export.backstore.name):
+                replace_file_durably(path.resolve(), rest)
+                contract.log_line(out, f"removed target {export.target} from {path}")
+        except (FileNotFoundError, UnreadableError):
+            continue  # then nothing is restored either
+        except OSError as error:
+            contract.warn(
+                out, f"{path} may restore {export.target} at boot: {error.strerror}; see: standfast doctor"
+            )
 
 
 def _check_device(path: str) -> None:

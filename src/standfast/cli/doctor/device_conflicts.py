@@ -14,12 +14,11 @@ from standfast.cli.doctor.findings import Finding, Grade
 from standfast.conf.agent_traits import OCF_FILE_SYSTEM, Trait, select_builtin_types
 from standfast.conf.model import Cluster, ResourceElement, walk_resources
 from standfast.conf.storage import iscsi
-from standfast.decoding import UnreadableError, from_json
+from standfast.decoding import UnreadableError
 from standfast.linux.block_device import find_multipath_map
 from standfast.resources.drbd_config import LINBIT_AGENT, REPLICA_AGENT, RESOURCE_PARAMETERS
+from standfast.this_machine.saved_targets import SAVED_TARGETS, parse_saved_targets, read_saved_targets
 
-SAVED_TARGETS_BYTES_MAX = 16 * 2**20
-_SAVED_TARGETS = ("etc/target/saveconfig.json", "etc/rtslib-fb-target/saveconfig.json")  # Red Hat, Debian
 _RESTORE_UNITS = ("target.service", "rtslib-fb-targetctl.service")
 _EXCLUSIVE_USERS = select_builtin_types(Trait.USES_DEVICE) | {OCF_FILE_SYSTEM}
 
@@ -32,14 +31,6 @@ class DeviceConflict(Struct, frozen=True):
     remedy: str
 
 
-class _SavedTarget(Struct, frozen=True):
-    wwn: str = ""
-
-
-class _SavedTargets(Struct, frozen=True):
-    targets: tuple[_SavedTarget, ...] = ()
-
-
 def check_device_conflicts(cluster: Cluster, root: Path = Path("/")) -> Iterator[Finding]:
     """Yield a finding for each device in cluster.conf that another program uses."""
     for find in (_find_multipath_maps, _find_saved_targets, _find_drbd_units):
@@ -50,13 +41,6 @@ def check_device_conflicts(cluster: Cluster, root: Path = Path("/")) -> Iterator
 def is_unit_enabled(unit: str, root: Path) -> bool:
     """Return True if systemd starts a unit at boot."""
     return any(link.name == unit for link in root.glob("etc/systemd/system/*.wants/*"))
-
-
-def parse_saved_targets(data: bytes) -> set[str]:
-    """Return the target names in targetcli's saveconfig.json. Raises UnreadableError."""
-    return {
-        target.wwn for target in from_json(data, _SavedTargets, bytes_max=SAVED_TARGETS_BYTES_MAX).targets
-    }
 
 
 def _list_resources(cluster: Cluster, *types: str) -> list[ResourceElement]:
@@ -90,15 +74,14 @@ def _find_multipath_maps(cluster: Cluster, root: Path) -> Iterator[DeviceConflic
 
 
 def _find_saved_targets(cluster: Cluster, root: Path) -> Iterator[DeviceConflict]:
-    """targetcli saves all targets when it exits, and its unit restores them at boot and removes them at shutdown."""
+    """The agent removes a saved export only when it runs, so one can remain on a node that does not own the service."""
     exported = {
         target for resource in _list_resources(cluster, iscsi.EXPORT) if (target := resource.get("target"))
     }
     units = [unit for unit in _RESTORE_UNITS if is_unit_enabled(unit, root)]
-    for name in _SAVED_TARGETS if exported and units else ():
+    for name in SAVED_TARGETS if exported and units else ():
         try:
-            with (root / name).open("rb") as file:
-                saved = parse_saved_targets(file.read(SAVED_TARGETS_BYTES_MAX + 1))
+            saved = parse_saved_targets(read_saved_targets(root / name))
         except (OSError, UnreadableError):
             continue  # then the unit restores nothing either
         for target in sorted(exported & saved):
