@@ -82,7 +82,7 @@ def adopted(machine: BootedMachine, word: str) -> Any:
         (
             "tomcat",
             "tomcat",
-            'tomcat10/webapps" force_unmount="1"/>\n  <systemd name="tomcat" unit="tomcat.service"',
+            'tomcat10/webapps"/>\n  <systemd name="tomcat" unit="tomcat.service"',
         ),
     ],
 )

@@ -66,7 +66,13 @@ SERVICE_ATTRIBUTES = (
     ServiceAttribute(
         "autostart", "Start the service when the cluster starts", FLAG, "1", "boolean", field="autostart"
     ),
-    ServiceAttribute("hardrecovery", "Fence the node if the service fails to stop", FLAG, "0", "boolean"),
+    ServiceAttribute(
+        "hardrecovery",
+        "Fence the node after every failed stop (1) or after none (0), instead of only after one that hung storage "
+        "or an unkillable process blocks",
+        FLAG,
+        content="boolean",
+    ),
     ServiceAttribute(
         "exclusive",
         "Run only on a node that has no other services",

@@ -73,7 +73,10 @@ _MOUNTPOINT = Parameter("mountpoint", "Mount point; created if missing", unique=
 _DEVICE_PARAMETER = Parameter(
     "device", "The device: a path, LABEL=... or UUID=...", unique=True, required=True
 )
-_FORCE_UNMOUNT = declare_boolean_parameter("force_unmount", "Terminate processes that block the unmount")
+_FORCE_UNMOUNT = declare_boolean_parameter(
+    "force_unmount",
+    "Terminate processes that block the unmount (default: only for a mount that the cluster owns)",
+)
 _SELF_FENCE = declare_boolean_parameter(
     "self_fence", "Reset this node if the stop fails, so that the service can fail over"
 )
@@ -139,7 +142,9 @@ CLUSTERFS = AgentDeclaration(
         _MOUNTPOINT,
         _DEVICE_PARAMETER,
         Parameter("fstype", "gfs2, ocfs2 or gfs (default: detected)"),
-        _FORCE_UNMOUNT,
+        declare_boolean_parameter(
+            "force_unmount", "Unmount it when the service stops, and terminate the processes that use it"
+        ),
         KILL,
         _SELF_FENCE,
         _FSID,
@@ -173,7 +178,7 @@ NETFS = AgentDeclaration(
         _FORCE_UNMOUNT,
         KILL,
         _SELF_FENCE,
-        Parameter("options", "Mount options (default: sync,soft,noac for NFS, guest for CIFS)"),
+        Parameter("options", "Mount options (default: sync,hard,noac for NFS, guest for CIFS)"),
         _USE_FINDMNT,
     ),
     actions=declare_actions(900, 30, (0, 60, 10), (10, 300, 30), (20, 600, 30)),

@@ -43,7 +43,8 @@ def _describe_stop(node: ResourceNode, overridden_types: Collection[str], failur
     is_spared = (node.get("kill") or node.get("durable") or "").strip().lower() in _NO
     end = failure if is_spared else "then it is killed, and unwritten data is lost"
     if "force_unmount" in known:
-        if (node.get("force_unmount") or "").strip().lower() in _YES:
+        default = "0" if node.type == "clusterfs" else "1"
+        if (node.get("force_unmount") or default).strip().lower() in _YES:
             return f"gives each process that uses it {format_exact_duration(limit_s)} to exit; {end}"
         return f"waits up to {format_exact_duration(limit_s)} for processes that use it; {failure}"
     wait = (node.get("shutdown_wait") or "").strip()

@@ -173,7 +173,7 @@ def test_service_whose_start_hangs_in_the_kernel_starts_nowhere_else() -> None:
     with rig() as cluster:
         path = cluster.script("web", f'[ -f "$place.free" ] || {{ {HANG_ON_START}; }}')
         script = f'<script name="web" file="{path}"><action name="start" timeout="5s"/></script>'
-        cluster.start(cluster.conf(f'<service name="web">{script}</service>'))
+        cluster.start(cluster.conf(f'<service name="web" hardrecovery="0">{script}</service>'))
         node, mark = eventually(
             lambda: next(
                 (

@@ -81,11 +81,7 @@ def plan_storage(
     steps = []
     if copied:
         home, device = _choose_mount_point(name, directories, kept), f"LABEL={make_disk_label(name)}"
-        elements.append(
-            _build_force_unmount_element(
-                "fs", name=next(names), device=device, mountpoint=home, fstype="ext4"
-            )
-        )
+        elements.append(_build_element("fs", name=next(names), device=device, mountpoint=home, fstype="ext4"))
         disks.append(RequiredDisk(device, home))
         steps.append(_build_data_copy_step(copied, device, home, is_made=is_made))
     elements += (
@@ -99,7 +95,7 @@ def plan_storage(
             for m in kept
             if is_path_under(m.point, directory)
         )
-        bound = _build_force_unmount_element(
+        bound = _build_element(
             "bind-mount", name=next(names), source=disks[-1].mountpoint + directory, mountpoint=directory
         )
         elements.append(ConfElement(bound.type, bound.attributes, inside))
@@ -195,12 +191,12 @@ def _build_mount_element(
     ]
     if whole := _find_bind_source(mount, table):
         source = f"{whole.point}/{mount.root.removeprefix(whole.root).lstrip('/')}"
-        return _build_force_unmount_element("bind-mount", name=name, source=source, mountpoint=mount.point)
+        return _build_element("bind-mount", name=name, source=source, mountpoint=mount.point)
     usual = {"name": name, "mountpoint": mount.point, "fstype": mount.kind}
     if mount.kind in _NFS:
         host, _, export = mount.source.partition(":/")
-        # The agent's default is a soft mount, on which a database can lose writes.
-        return _build_force_unmount_element(
+        # The agent's default adds sync and noac, which would slow the server down.
+        return _build_element(
             "netfs", **usual, host=host, export=f"/{export}", options=",".join(options) or "hard"
         )
     if mount.root != "/" and mount.kind != "btrfs":
@@ -210,12 +206,14 @@ def _build_mount_element(
         )
     if mount.root != "/" and not any(option.startswith("subvol") for option in options):
         options.append(f"subvol={mount.root}")
-    kind = "clusterfs" if mount.kind in _CLUSTER_FILE_SYSTEMS else "fs"
-    return _build_force_unmount_element(kind, **usual, device=volume.device, options=",".join(options))
+    usual |= {"device": volume.device, "options": ",".join(options)}
+    if mount.kind in _CLUSTER_FILE_SYSTEMS:  # by default, it would stay mounted after a stop
+        return _build_element("clusterfs", **usual, force_unmount="1")
+    return _build_element("fs", **usual)
 
 
-def _build_force_unmount_element(kind: str, **attributes: str) -> ConfElement:
-    return ConfElement(kind, {**attributes, "force_unmount": "1"})
+def _build_element(kind: str, **attributes: str) -> ConfElement:
+    return ConfElement(kind, attributes)
 
 
 def _build_data_copy_step(

@@ -38,7 +38,7 @@ logging.SUBSYSTEM.NAME applies to one part of corosync. \
 Services have no cluster-wide defaults; change all of them with "standfast service set --all".
 
   standfast config set stall_tolerance=10s fence_daemon.post_join_delay=60
-  standfast config set defaults.fs.force_unmount=1
+  standfast config set defaults.fs.options=noatime
   standfast config set event.page.class=node event.page.file=/etc/cluster/page.py"""
 _LINK = Argument("<number>", "The number of the link", convert=int)
 _LINK_SETTINGS = Argument(

@@ -142,7 +142,7 @@ _OTHERS: Mapping[str, ElementDescription] = {
     "events/event": SETTINGS_ELEMENTS["events/event"],
     "rm/resources": ElementDescription("Global resources, to which services refer with ref."),
     "rm/resource-defaults": ElementDescription(
-        'Default attributes for all resources of a type, such as <fs force_unmount="1"/>.'
+        'Default attributes for all resources of a type, such as <fs options="noatime"/>.'
     ),
 }
 

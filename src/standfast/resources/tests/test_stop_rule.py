@@ -41,8 +41,8 @@ def resource(element: str) -> ResourceNode:
         ),
         ('<redis name="a"/>', f"redis:a has 10 min to exit; {KILLED}"),
         ('<redis name="a" durable="0"/>', f"redis:a has 10 min to exit; {FAILS}"),
-        (f"{DISK}/>", f"fs:a waits up to 10 min for processes that use it; {FAILS}"),
-        (f'{DISK} force_unmount="1"/>', f"fs:a gives each process that uses it 10 min to exit; {KILLED}"),
+        (f'{DISK} force_unmount="0"/>', f"fs:a waits up to 10 min for processes that use it; {FAILS}"),
+        (f"{DISK}/>", f"fs:a gives each process that uses it 10 min to exit; {KILLED}"),
     ],
 )
 def test_rule_follows_the_file(element: str, rule: str) -> None:

@@ -35,11 +35,7 @@ def placed(*data: str) -> StoragePlan:
 
 
 def written(*data: str) -> list[str]:
-    return (
-        "".join(map(render_element_xml, placed(*data).elements))
-        .replace(' force_unmount="1"', "")
-        .splitlines()
-    )
+    return "".join(map(render_element_xml, placed(*data).elements)).splitlines()
 
 
 @pytest.mark.parametrize("folder", ["/opt/db", "/var/lib/mysql", "/home/db"])
