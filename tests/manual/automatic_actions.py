@@ -28,7 +28,7 @@ from standfast.node.daemon.liveness import GRACE_TIMEOUTS
 from standfast.node.daemon.storage.dlm_subsystem import WITHDRAWAL_S_MAX
 from standfast.node.fencing.device_checks import POWER_DOWN_S
 from standfast.node.fencing.watcher import FALLBACK_DELAY_MS
-from standfast.node.services import agent_delays, replica_driver, restart_backoff
+from standfast.node.services import accept_queue, agent_delays, replica_driver, restart_backoff
 from standfast.resources import agent_call, declaration, endpoint
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.services.state import probation
@@ -72,6 +72,12 @@ def _list_restarts() -> Iterator[Row]:
         "monitor.timeout monitor.interval",
     )
     yield (
+        "A process, unit or container accepts no connections",
+        "restart the service",
+        f"{declaration.HANG_S} s; reported after {accept_queue.REPORT_S} s",
+        "monitor.timeout",
+    )
+    yield (
         "A file system is unreadable, or has become read-only",
         "restart the service",
         (
@@ -81,7 +87,7 @@ def _list_restarts() -> Iterator[Row]:
         "monitor.20.interval",
     )
     yield (
-        "An endpoint is down (opt-in)",
+        "An endpoint stops answering",
         "restart the service",
         f"about {endpoint.STALL_S_MAX} s; a start has {endpoint.STARTUP_WAIT_S} s for the first answer",
         "recover recover_after startup_wait",
@@ -134,7 +140,7 @@ def _list_moves() -> Iterator[Row]:
         "max_restarts recovery",
     )
     yield (
-        "An endpoint answers only locally, or a restart has not helped (opt-in)",
+        "An endpoint answers only locally, or a restart has not helped",
         "move the service",
         "as for the restart",
         "recover recover_after",

@@ -233,7 +233,7 @@ def test_read_address_follows_the_standby_and_falls_back_to_the_primary() -> Non
         assert f"rename it to {DATA}.unused on vapp2" in cluster.run("vapp1", adopt)
         assert (find_server(cluster, ADDRESS), find_server(cluster, READ_ADDRESS)) == ("vapp1|f", "vapp2|t")
         cluster.run("vapp2", f"test -f {DATA}.unused/PG_VERSION")
-        assert f'tcp="{ADDRESS}:5432"' in cluster.run("vapp1", "standfast config show")
+        assert 'tcp="5432"' in cluster.run("vapp1", "standfast config show")
         assert "Nothing was changed" in cluster.run("vapp1", adopt)
         assert "different settings" in read_refusal(cluster, f"{ADOPT} --address 10.1.4.152")
 

@@ -40,6 +40,8 @@ class Trait(Flag):
     # It serves no client: changing or removing it does not interrupt the service. `apply` reads this trait, so
     # changing it for a released agent requires a new protocol version.
     AUXILIARY = auto()
+    # It runs a program whose protocol its monitor does not know: the daemon watches that program's ports for a hang.
+    SENDS_NO_REQUEST = auto()
 
 
 _SILENT_STORAGE = Trait.STORAGE | Trait.WRITES_NOTHING
@@ -51,7 +53,7 @@ BUILTIN_TRAITS = {
     "bind-mount": _SILENT_STORAGE | Trait.MOUNT,
     "clusterfs": _FILE_SYSTEM | Trait.USES_DEVICE | Trait.NEEDS_DISK | Trait.SHAREABLE,
     "cron": Trait.AUXILIARY,
-    "docker": Trait.NONE,
+    "docker": Trait.SENDS_NO_REQUEST,
     "drbd": _SILENT_STORAGE | Trait.PROVIDES_DEVICE,
     "drbd-replica": _SILENT_STORAGE | Trait.PROVIDES_DEVICE | Trait.REPLICA,
     "endpoint": Trait.PASSIVE | Trait.HOLDS_NOTHING | Trait.AUXILIARY,
@@ -72,17 +74,17 @@ BUILTIN_TRAITS = {
     "nfsserver": Trait.STORAGE,
     "nginx": Trait.NONE,
     "openldap": Trait.NONE,
-    "podman": Trait.NONE,
+    "podman": Trait.SENDS_NO_REQUEST,
     "pointer": _NETWORK_SETTING | Trait.HOLDS_NOTHING,
     "postgres-8": Trait.NONE,
     "postgresql-replica": Trait.REPLICA,  # not storage: each node has its own copy
-    "process": Trait.NONE,
+    "process": Trait.SENDS_NO_REQUEST,
     "redis": Trait.NONE,
     "route": _NETWORK_SETTING,
     "samba": Trait.NONE,
     "script": Trait.NONE,
     "service": Trait.PASSIVE | Trait.WRITES_NOTHING,
-    "systemd": Trait.NONE,
+    "systemd": Trait.SENDS_NO_REQUEST,
     "tomcat": Trait.NONE,
     "tomcat-5": Trait.NONE,
     "tomcat-6": Trait.NONE,

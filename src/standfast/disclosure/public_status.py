@@ -10,6 +10,7 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from standfast.alerting.problem_text import summarize_problem
+from standfast.conf.agent_traits import Trait, select_builtin_types
 from standfast.disclosure.public_fields import withhold_private_fields
 from standfast.wire.control.protocol import CloneStatus, NodeStatus, ServiceStatus, Status
 from standfast.wire.health import Check, FencingPhase, HealthWarning, Problem, ProblemKind
@@ -27,11 +28,15 @@ _PUBLIC_CHECKS = frozenset(
 )
 """The health checks whose warnings quote no program and no configuration."""
 
+_WATCHED_TYPES = select_builtin_types(Trait.SENDS_NO_REQUEST)
+"""The resources whose states the daemon writes itself, from what their ports show."""
+
 _PUBLIC_TOPICS = frozenset(
     {
         *("connection", "store", "releases", "suspended", "one-disk", "watchdog lease", "dropped-update"),
         *("handover", "stranded", "second-instance", "promotion", "replication check", "fencing limit"),
         *("application-locks", "disks", "change", "replication"),
+        *_WATCHED_TYPES,
     }
 )
 """Likewise for other warnings, by the `topic` with which their key begins."""
@@ -130,6 +135,12 @@ def _make_node_public(node: NodeStatus, health: Iterable[HealthWarning]) -> Node
 def _make_row_public(row: _RowT) -> _RowT:
     """Return the public form of a row, which the public text of its cause explains."""
     public = withhold_private_fields(row)
+    if isinstance(row, ServiceStatus) and row.resources:
+        states = (
+            state if state.resource.partition(":")[0] in _WATCHED_TYPES else withhold_private_fields(state)
+            for state in row.resources
+        )
+        public = replace(public, resources=tuple(states))
     if row.cause is None or public.cause is None:
         return replace(public, because="")
     text = get_public_text(row.cause) or public.cause.text

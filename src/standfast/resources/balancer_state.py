@@ -15,7 +15,7 @@ class ServerState(StrEnum):
     UP = "up"
     DOWN = "down"
     CHECKING = "checking"  # at the start it had not answered, or no server was listening yet
-    UNKNOWN = "unknown"  # its check cannot run, and it goes on getting clients
+    UNKNOWN = "unknown"  # it has no check, or its check cannot run; it goes on getting clients
     DRAINING = "draining"  # it gets no new clients, but has connections
     DRAINED = "drained"
     FALLBACK = "fallback"
@@ -33,7 +33,8 @@ def summarize_servers(servers: Sequence[ResourcePart], fallback: ResourcePart | 
         return ResourceState(summary="checking the real servers", parts=parts, is_pending=True)
     drained = sum(server.state in WITHDRAWN for server in servers)
     down = [server.name for server in servers if server.state == ServerState.DOWN]
-    unknown = [server for server in servers if server.state == ServerState.UNKNOWN]
+    unknown = [server for server in servers if server.state == ServerState.UNKNOWN and server.has_failed]
+    is_unchecked = any(server.state == ServerState.UNKNOWN and not server.has_failed for server in servers)
     has_fallback = fallback is not None and not fallback.has_failed
     problem, remedy = "", _DETAILS
     if not serving:
@@ -49,8 +50,10 @@ def summarize_servers(servers: Sequence[ResourcePart], fallback: ResourcePart | 
         problem = f"real server {unknown[0].name} cannot be checked: {unknown[0].detail}"
     elif fallback is not None and fallback.has_failed:
         problem = f"the fallback server {fallback.name} is down"
+    condition = "in use, not checked" if is_unchecked else "up"
     return ResourceState(
-        summary=f"{serving} of {len(servers)} real servers up" + (f", {drained} drained" if drained else ""),
+        summary=f"{serving} of {len(servers)} real servers {condition}"
+        + (f", {drained} drained" if drained else ""),
         parts=parts,
         problem=problem,
         remedy=remedy if problem else "",

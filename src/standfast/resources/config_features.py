@@ -25,6 +25,7 @@ from standfast.wire.protocol_versions import (
     POWER_PROBE_SINCE,
     REPLICATION_CHECK_SINCE,
     RISE_FALL_SINCE,
+    SAFE_DEFAULTS_SINCE,
     STALL_TOLERANCE_SINCE,
     STORAGE_SINCE,
 )
@@ -58,6 +59,9 @@ def list_config_features(
         yield ConfigFeature(ENDPOINTS_SINCE, "has an endpoint")
     if any(endpoint.checks_replication for of_service in endpoints.values() for endpoint in of_service):
         yield ConfigFeature(REPLICATION_CHECK_SINCE, "has a replication check")
+    addresses = (endpoint.address for of_service in endpoints.values() for endpoint in of_service)
+    if any(address and address.is_implied for address in addresses):
+        yield ConfigFeature(SAFE_DEFAULTS_SINCE, "has an endpoint without a host", "name its host first")
     if setting := find_protocol_5_setting(config.rm):
         yield ConfigFeature(BALANCER_SINCE, f"sets {setting} for a load balancer")
     if uses_copy_purposes(config):

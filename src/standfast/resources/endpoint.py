@@ -12,7 +12,9 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.model import ResourceManager, walk_resources
+from standfast.conf.agent_traits import Trait, has_trait
+from standfast.conf.model import ResourceManager, Service, walk_resources
+from standfast.conf.policy_model import Constraint, Relation
 from standfast.conf.syntax.values import read_flag
 from standfast.ids import ServiceName
 from standfast.resources.agent import Action, Parameter
@@ -41,7 +43,7 @@ VALUE_CHARS_MAX = 4096
 STARTUP_WAIT_S = 240  # a unit or a process counts as started before it has warmed up
 REPLICATION_WAIT_S = 30  # for a secondary to connect to a new primary
 LATE_AFTER_S = 10  # without startup_wait, a command that stops waiting after this long reports a failure
-REPLY_TIMEOUT_S = 10  # two checks in a row still report a hung server within 30 s
+REPLY_TIMEOUT_S = 10  # with the shorter check that confirms it, a hung server is reported within 15 s
 CONNECT_TIMEOUT_S = 2  # the kernel accepts a connection even for a busy server
 STALL_S_MAX = 40  # the default of recover_after, which outlasts the freeze of a snapshot
 
@@ -49,10 +51,10 @@ _TARGETS = ("url", "tcp", "command")
 _HOST = r"(?P<host>\{node\}|\[[0-9a-f:.]+\]|[\w-]{1,63}(?:\.[\w-]{1,63})*\.?)"
 _FORMS = {
     "url": (
-        rf"(?P<scheme>https?)://(?:(?P<credentials>[^/?#@]*)@)?{_HOST}(?::(?P<port>\d{{1,5}}))?(?P<path>[/?][^#]*)?(?:#.*)?",
-        "http://HOST[:PORT]/PATH or https://..., with spaces and special characters percent-encoded",
+        rf"(?P<scheme>https?)://(?:(?P<credentials>[^/?#@]*)@)?(?:{_HOST}|(?=:))(?::(?P<port>\d{{1,5}}))?(?P<path>[/?][^#]*)?(?:#.*)?",
+        "http://HOST[:PORT]/PATH, http://:PORT/PATH or https://..., with spaces and special characters percent-encoded",
     ),
-    "tcp": (rf"{_HOST}:(?P<port>\d{{1,5}})", "HOST:PORT, such as 10.1.4.150:5432 or [fd00::1]:5432"),
+    "tcp": (rf"(?:{_HOST}?:)?(?P<port>\d{{1,5}})", "PORT or HOST:PORT, such as 5432 or [fd00::1]:5432"),
 }
 
 
@@ -64,6 +66,9 @@ class Address(Struct, frozen=True, kw_only=True):
     port: int
     path: str = ""
     credentials: str = ""
+    is_implied: bool = (
+        False  # cluster.conf names no host, so it is the service's first virtual IP or else its node
+    )
 
     @property
     def authority(self) -> str:
@@ -101,7 +106,7 @@ class Endpoint(Struct, frozen=True, kw_only=True):
     late_after_s: int = 0
     observers: int = 0
     checks_replication: bool = False  # it applies only to a secondary whose clone has a primary
-    recover: bool = False
+    recover: bool | None = False  # None is the default: only if it has answered, and then falls silent
     recover_after_s: int = 0  # from the first failed check
 
     @property
@@ -144,12 +149,42 @@ def list_endpoints(rm: ResourceManager) -> dict[ServiceName, tuple[Endpoint, ...
             if element.type.lower() == kind:
                 values = dict((*defaults, *shared.get(element.get("ref") or "", element).attributes))
                 if any(name in values for name in _TARGETS):  # otherwise it belongs to a site's own agent
-                    endpoint = parse_endpoint(values)
+                    endpoint = _bind_to_service(parse_endpoint(values), service)
                     if endpoint.checks_replication and not (service.clone and service.clone.primaries == 1):
                         error = "replication applies only to a clone with one primary; remove it"
                         endpoint = Endpoint(name=endpoint.name, error=error)
+                    if endpoint.recover is None and not _is_restart_a_remedy(service):
+                        endpoint = replace(endpoint, recover=False)
                     found.setdefault(service.name, {}).setdefault(endpoint.name, endpoint)
     return {service: tuple(endpoints.values()) for service, endpoints in found.items()}
+
+
+def _bind_to_service(endpoint: Endpoint, service: Service) -> Endpoint:
+    """Give an endpoint that names only a port the first virtual IP of its service, if there is one."""
+    if endpoint.address is None or not endpoint.address.is_implied:
+        return endpoint
+    for element in walk_resources(service.element.children):
+        if element.type.lower() == "ip" and (address := element.get("address") or element.get("ref")):
+            return endpoint.bind_to_node(address.partition("/")[0].strip().lower())
+    return endpoint
+
+
+def _is_restart_a_remedy(service: Service) -> bool:
+    """Return False for a service whose endpoints can be silent although a restart would do harm, or nothing.
+
+    A guest may be rebooting, and a copy may be catching up with its primary. The server behind a load balancer, or
+    behind an address that only follows another service, is not part of the service.
+    """
+    kinds = {element.type.lower() for element in walk_resources((service.element,))}
+    if (service.clone and service.clone.primaries) or "lvs" in kinds:
+        return False
+    if any(has_trait(kind, Trait.GUEST) for kind in kinds):
+        return False
+    is_follower = any(
+        isinstance(rule, Constraint) and rule.relation is Relation.COLOCATE and rule.required
+        for rule in service.rules
+    )
+    return not (is_follower and all(has_trait(kind, Trait.PASSIVE) for kind in kinds))
 
 
 def parse_endpoint(attributes: Mapping[str, str]) -> Endpoint:
@@ -182,7 +217,7 @@ def parse_endpoint(attributes: Mapping[str, str]) -> Endpoint:
         ),
         checks_replication=checks_replication,
         observers=0 if checks_replication or (address and address.is_loopback) else int(values["observers"]),
-        recover=bool(read_flag(values["recover"])) and not checks_replication,
+        recover=False if checks_replication else read_flag(values["recover"]),
         recover_after_s=int(values["recover_after"]),
     )
 
@@ -193,7 +228,7 @@ def _parse_address(parameter: str, text: str) -> Address:
     if match is None or not re.fullmatch("[!-~]+", text):
         raise ValueError(parameter)
     parts = match.groupdict("")
-    scheme, host = parts.get("scheme", "tcp").lower(), parts["host"].lower()
+    scheme, host = parts.get("scheme", "tcp").lower(), parts["host"].lower() or NODE_PLACEHOLDER
     if host.startswith("["):
         host = str(IPv6Address(host[1:-1]))
     elif host.replace(".", "").isdigit():
@@ -202,7 +237,14 @@ def _parse_address(parameter: str, text: str) -> Address:
     if not 0 < port <= PORT_MAX:
         raise ValueError(parameter)
     path = "" if scheme == "tcp" else f"/{parts['path'].removeprefix('/')}"
-    return Address(scheme=scheme, host=host, port=port, path=path, credentials=parts.get("credentials", ""))
+    return Address(
+        scheme=scheme,
+        host=host,
+        port=port,
+        path=path,
+        credentials=parts.get("credentials", ""),
+        is_implied=not parts["host"],
+    )
 
 
 def _parse_statuses(text: str) -> tuple[tuple[int, int], ...]:
@@ -225,7 +267,7 @@ def _check_address(name: str, text: str, _values: Mapping[str, str]) -> str:
 def _check_single_target(_name: str, _text: str, values: Mapping[str, str]) -> str:
     if sum(bool(values.get(name)) for name in _TARGETS) == 1:
         return ""
-    return 'an endpoint needs exactly one of url, tcp and command, such as url="http://10.1.4.150/"'
+    return 'an endpoint needs exactly one of url, tcp and command, such as url="http://:80/"'
 
 
 def _declare_rule(check: Check, *, only_with: str = "") -> Rule:
@@ -251,12 +293,20 @@ _PERIOD = make_seconds_rule(ParameterRole.TUNING, lowest=1)
 ENDPOINT = AgentDeclaration(
     type="endpoint",
     module="network.endpoint",
-    main_parameters=("url", "tcp", "command", "recover"),
+    main_parameters=("url", "tcp", "command"),
     shortdesc="A URL, TCP port or command that several nodes check as a client would",
     parameters=(
         declare_name_parameter("A name for the endpoint", unique=True),
-        Parameter("url", "An http or https URL to request; the host {node} is the owner", reconfig=True),
-        Parameter("tcp", "HOST:PORT to connect to, instead of url", reconfig=True),
+        Parameter(
+            "url",
+            "An http or https URL to request; http://:80/ uses the service's virtual IP, and the host {node} is the owner",
+            reconfig=True,
+        ),
+        Parameter(
+            "tcp",
+            "A port of the service's virtual IP, or HOST:PORT, to connect to instead of url",
+            reconfig=True,
+        ),
         Parameter(
             "command",
             "Absolute path and arguments of a client that must exit with 0, instead of url",
@@ -289,7 +339,10 @@ ENDPOINT = AgentDeclaration(
             "Check on each secondary of a clone that it replicates; a switchover requires it",
             default="0",
         ),
-        declare_boolean_parameter("recover", "Recover the service after a lasting failure", default="0"),
+        declare_boolean_parameter(
+            "recover",
+            "1: recover the service after any lasting failure; 0: never (default: if it stops answering)",
+        ),
         _declare_number("recover_after", "Seconds that a failure must last before a recovery", STALL_S_MAX),
     ),
     actions=(Action(name="meta-data", timeout_s=5), Action(name="validate-all", timeout_s=5)),

@@ -60,6 +60,7 @@ class ProbeResult(Struct, frozen=True):
 
     outcome: CheckOutcome
     text: str = ""
+    has_replied: bool = False  # the check has failed, but a working server has sent the wrong reply
 
     @property
     def has_passed(self) -> bool:
@@ -73,9 +74,9 @@ _PASSED = ProbeResult(CheckOutcome.PASSED)
 class ProbeError(Exception):
     """Ends a probe with a result other than PASSED."""
 
-    def __init__(self, outcome: CheckOutcome, text: str) -> None:
+    def __init__(self, outcome: CheckOutcome, text: str, *, has_replied: bool = False) -> None:
         super().__init__(text)
-        self.result = ProbeResult(outcome, collapse_to_line(text, TEXT_CHARS_MAX))
+        self.result = ProbeResult(outcome, collapse_to_line(text, TEXT_CHARS_MAX), has_replied)
 
 
 class _BackgroundCall:
@@ -257,11 +258,11 @@ def _convert_os_error(error: OSError, outcome: CheckOutcome) -> ProbeError:
     import ssl
 
     if isinstance(error, ssl.SSLCertVerificationError):
-        return ProbeError(outcome, f"{INVALID_CERTIFICATE}: {error.verify_message.rstrip('.')}")
+        text = f"{INVALID_CERTIFICATE}: {error.verify_message.rstrip('.')}"
+        return ProbeError(outcome, text, has_replied=True)
     if isinstance(error, ssl.SSLError):
-        return ProbeError(
-            outcome, f"TLS error: {str(error.reason or 'connection closed').lower().replace('_', ' ')}"
-        )
+        text = f"TLS error: {str(error.reason or 'connection closed').lower().replace('_', ' ')}"
+        return ProbeError(outcome, text, has_replied=True)
     text = (error.strerror or str(error)).lower()
     return ProbeError(CheckOutcome.UNKNOWN if error.errno in _LOCAL_SHORTAGES else outcome, text)
 
@@ -400,7 +401,7 @@ def check_http_reply(endpoint: Endpoint, reply: bytes, interruption: OSError | N
         if isinstance(interruption, TimeoutError) and response.length is None and not response.chunked:
             raise interruption
         if not any(low <= response.status <= high for low, high in endpoint.statuses):
-            raise ProbeError(CheckOutcome.FAILED, f"HTTP status {response.status}")
+            raise ProbeError(CheckOutcome.FAILED, f"HTTP status {response.status}", has_replied=True)
         if len(reply) < REPLY_BYTES_MAX:
             _require_pattern(endpoint.pattern, response.read())
             return
@@ -411,7 +412,7 @@ def check_http_reply(endpoint: Endpoint, reply: bytes, interruption: OSError | N
         _require_pattern(endpoint.pattern, bytes(body), "the first 1 MiB of the reply")
     except (HTTPException, ValueError, OverflowError) as error:
         text = "the reply is incomplete or not HTTP" if reply else "the connection was closed without a reply"
-        raise interruption or ProbeError(CheckOutcome.FAILED, text) from error
+        raise interruption or ProbeError(CheckOutcome.FAILED, text, has_replied=True) from error
 
 
 def _build_request(address: Address, server_name: str) -> bytes:
@@ -424,7 +425,7 @@ def _build_request(address: Address, server_name: str) -> bytes:
 
 def _require_pattern(pattern: str, reply: bytes, what: str = "the reply") -> None:
     if pattern and not matches_pattern(pattern, reply):
-        raise ProbeError(CheckOutcome.FAILED, f"{what} does not contain the pattern")
+        raise ProbeError(CheckOutcome.FAILED, f"{what} does not contain the pattern", has_replied=True)
 
 
 def _run_command(endpoint: Endpoint) -> None:
@@ -448,7 +449,9 @@ def _run_command(endpoint: Endpoint) -> None:
     except KeyError as error:
         raise ProbeError(CheckOutcome.UNKNOWN, f"the user {endpoint.user} does not exist") from error
     except OutputLimitError as error:
-        raise ProbeError(CheckOutcome.FAILED, "the command printed more than 1 MiB") from error
+        raise ProbeError(
+            CheckOutcome.FAILED, "the command printed more than 1 MiB", has_replied=True
+        ) from error
     except OSError as error:
         raise _convert_os_error(error, CheckOutcome.UNKNOWN) from error
     if done.returncode:

@@ -63,6 +63,7 @@ PRECAUTION_VARIABLE = "STANDFAST_PRECAUTION"
 """Set to 1 for the stop of a resource that the cluster has not started, or tried to start, on this node."""
 SPARED_VARIABLE = "STANDFAST_PROGRAM_LEFT"
 """Set to 1 for the stop of a file system if an earlier stop of its service has left a program running."""
+MAY_HANG_VARIABLE = "STANDFAST_MAY_HANG"  # set to 1 for the stop of a program that has ceased to answer
 START_DEPTH_VARIABLE = "STANDFAST_START_DEPTH"
 """For the start of a resource with a disabled monitor: the depth of its deepest enabled one, or -1."""
 TARGET_VARIABLE = "STANDFAST_TARGET"  # gives a resource agent the node to migrate to

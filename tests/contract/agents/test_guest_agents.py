@@ -87,11 +87,12 @@ def test_container_gets_its_stop_signal_without_its_daemon(bench: Bench) -> None
         assert container.wait() == -signal.SIGUSR1
 
 
-def test_unhealthy_container_is_a_warning(bench: Bench) -> None:
+@pytest.mark.parametrize(("health", "expected"), [("starting", 0), ("healthy", 0), ("unhealthy", 1)])
+def test_unhealthy_container_fails_its_monitor(bench: Bench, health: str, expected: int) -> None:
     bench.agent("docker", "start", name="web", image="nap", run_opts="--publish 80:80")
-    bench.set_state({**bench.state, "health": {"Status": "unhealthy"}})
-    status, text = bench.agent("docker", "status", name="web")
-    assert (status, "warning: container web fails its own health check" in text) == (0, True)
+    bench.set_state({**bench.state, "health": {"Status": health}})
+    status, text = bench.agent("docker", "status", 10, name="web")
+    assert (status, "container web fails its own health check" in text) == (expected, bool(expected))
 
 
 def test_paused_container_fails_its_monitor(bench: Bench) -> None:

@@ -70,6 +70,12 @@ def test_dead_udp_server_loses_its_flows(
     assert call(bench, "status", **pool)[0] == {A: 3}
 
 
+def test_udp_servers_without_a_check_are_unknown_and_get_clients(bench: Bench) -> None:
+    weights, state = call(bench, "start", protocol="udp", servers=f"{A}*3 {B}")
+    assert (weights, [part.state for part in state.parts]) == ({A: 3, B: 1}, ["unknown", "unknown"])
+    assert (state.summary, state.problem) == ("2 of 2 real servers in use, not checked", "")
+
+
 def test_fallback_replaces_dead_servers(bench: Bench, pool: dict[str, str], tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         fallback = f"127.0.0.1:{listener.getsockname()[1]}"

@@ -6,14 +6,15 @@ from ipaddress import ip_address
 
 from standfast.agents.adopt.adoption import ConfElement
 from standfast.agents.adopt.running_server import RunningServer, ServerProfile, list_listening_sockets
-from standfast.conf.edit.endpoint_edits import build_endpoint_settings, format_authority
+from standfast.conf.edit.address_edits import format_host
+from standfast.conf.edit.endpoint_edits import build_endpoint_settings
 from standfast.errors import UnreachableError
 from standfast.linux.control_client import send_daemon_request
 from standfast.resources.endpoint import parse_endpoint
 from standfast.this_machine.endpoint_probe import probe_endpoint
 from standfast.wire.control.protocol import GetStatus, Status
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
-from standfast.wire.protocol_versions import ENDPOINTS_SINCE
+from standfast.wire.protocol_versions import SAFE_DEFAULTS_SINCE
 
 _PREFERRED_PORTS = (80, 443, 445, 8080, 8443)
 _DYNAMIC_PORT_MIN = 32768  # such a port may differ after a restart
@@ -62,12 +63,12 @@ def choose_check(
         if port in (443, 8443):
             scheme, options["verify"] = "https", "0"
         trial = {
-            "url": f"{scheme}://{format_authority(ports[port], port)}/",
+            "url": f"{scheme}://{format_host(ports[port])}:{port}/",
             "server_name": "" if ":" in virtual else virtual,
         }
         if probe_endpoint(parse_endpoint(trial | options)).has_passed:
-            return {"url": f"{scheme}://{format_authority(virtual, port)}/", **options}
-    return {"tcp": format_authority(virtual, port)}
+            return {"url": f"{scheme}://:{port}/", **options}
+    return {"tcp": str(port)}
 
 
 def _will_listen_on(virtual: str, host: str, profile: ServerProfile) -> bool:
@@ -86,4 +87,4 @@ def _has_older_member() -> bool:
         status = send_daemon_request(GetStatus(), socket_path=path, timeout_s=4)
     except UnreachableError:
         return False
-    return isinstance(status, Status) and status.synced and status.protocol < ENDPOINTS_SINCE
+    return isinstance(status, Status) and status.synced and status.protocol < SAFE_DEFAULTS_SINCE

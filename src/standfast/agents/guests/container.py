@@ -3,7 +3,6 @@
 Source: podman-run(1), podman-inspect(1); Docker's command line is the same as far as it is used here.
 """
 
-import math
 import re
 import shlex
 import signal
@@ -33,6 +32,7 @@ from standfast.agents.contract import (
 )
 from standfast.agents.program_stop import FAILED_S, ProcessStopper
 from standfast.agents.programs import REPORT_BYTES_MAX, run_checked, run_program, summarize_failure
+from standfast.agents.servers.resource_processes import check_not_suspended, choose_stop_wait_s
 from standfast.agents.servers.server_process import (
     find_main_pid,
     has_main_process_ended,
@@ -82,6 +82,11 @@ class _State(Struct, frozen=True, rename="pascal"):
     def is_running(self) -> bool:
         """Whether the process exists. Podman still reports "running" if conmon was killed too."""
         return self.running and read_start_time(self.pid) is not None
+
+    @property
+    def is_unhealthy(self) -> bool:
+        """Whether its own health check has used up its retries. During its start period, the status is "starting"."""
+        return self.health == _Health("unhealthy")
 
     @property
     def exit_description(self) -> str:
@@ -211,8 +216,6 @@ class _Engine(Struct, frozen=True):
         )
 
     def remove(self, env: Mapping[str, str], out: TextIO, name: str) -> None:
-        usual_s = FAILED_S if _is_hung(env) else math.inf
-        wait_s = int(text) if (text := parameter(env, "shutdown_wait")) else usual_s
         found = None
         try:
             found = retry(
@@ -229,6 +232,9 @@ class _Engine(Struct, frozen=True):
             if find_main_pid(env) is None and not _is_known_to_be_gone(env, failure):
                 raise
             log_line(out, f"stopping container {name} without its engine: {failure}")
+        is_unhealthy = found is not None and found.state.is_unhealthy
+        usual_s = FAILED_S if _is_hung(env) else choose_stop_wait_s(env, may_hang=is_unhealthy)
+        wait_s = int(text) if (text := parameter(env, "shutdown_wait")) else usual_s
         if found is not None:
             if found.state.status == "paused":  # a paused container cannot handle signals
                 run_program((self.program, "unpause", name), package=self.package)
@@ -285,9 +291,12 @@ class _Engine(Struct, frozen=True):
             ending = "" if found is None else found.state.exit_description
             raise OperationError(Exit.NOT_RUNNING, f"container {name} is not running{ending}")
         _record_container(env, found)
-        if found.state.health == _Health("unhealthy"):
-            warn(out, f"container {name} fails its own health check; see: {self.program} inspect {name}")
+        check_not_suspended(env, found.state.pid, f"container {name}")
         if get_check_depth(env) >= COMMAND_DEPTH:
+            if found.state.is_unhealthy:
+                raise NotReadyError(
+                    f"container {name} fails its own health check; see: {self.program} inspect {name}"
+                )
             self.run_monitor_command(env)
 
     def await_unpause(self, env: Mapping[str, str], name: str) -> None:

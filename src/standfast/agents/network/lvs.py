@@ -36,6 +36,7 @@ class _Balancer:
         self.active = {server.name for server in self.servers} - self._drained
         self.earlier: dict[str, str] = {}
         self.results: dict[str, ProbeResult] = {}
+        self._unchecked: set[str] = set()  # UDP has no default check
 
     def load_states(self) -> None:
         """Read the states from the last call. Without them, all servers count as having been up."""
@@ -46,7 +47,7 @@ class _Balancer:
             self.earlier = {server.name: ServerState.UNKNOWN for server in self.servers}
 
     def run_checks(self, sufficient: Collection[str] = ()) -> None:
-        """Check all servers. One that has no check passes, and only one that had not failed is retried."""
+        """Check the servers that have a check. Only one that had not failed is retried."""
         values = contract.parameters(self._env)
         checks = {server.name: build_check(values, server) for server in self.servers}
         if self._fallback:  # it need not have the application, and often answers with an error page
@@ -57,10 +58,8 @@ class _Balancer:
             for name, state in self.earlier.items()
             if state not in {ServerState.DOWN, ServerState.DRAINED}
         )
-        self.results = {
-            name: ProbeResult(CheckOutcome.PASSED) for name, endpoint in checks.items() if not endpoint
-        }
-        self.results |= check_servers(
+        self._unchecked = {name for name, endpoint in checks.items() if not endpoint}
+        self.results = check_servers(
             {name: endpoint for name, endpoint in checks.items() if endpoint},
             dict.fromkeys(retried, int(values.get("check_retries") or RETRIES)),
             contract.time_left_s(self._env),
@@ -110,6 +109,8 @@ class _Balancer:
         detail = (result.text[:DETAIL_CHARS_MAX] if result else "") or f"weight {server.weight}"
         if name in self._drained:
             return ResourcePart(name, ServerState.DRAINING if is_connected else ServerState.DRAINED, detail)
+        if name in self._unchecked:
+            return ResourcePart(name, ServerState.UNKNOWN, f"{detail}, no check")
         if result is None:
             if name not in self.earlier:
                 return ResourcePart(name, ServerState.CHECKING, detail)

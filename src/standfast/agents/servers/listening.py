@@ -4,13 +4,10 @@ So no agent has to understand its program's configuration to know whether it wor
 Source: proc_pid_net(5), proc_pid_fd(5), sock_diag(7).
 """
 
-import os
-import re
 import socket
-import struct
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
@@ -19,16 +16,11 @@ from queue import Empty, SimpleQueue
 from msgspec import Struct
 
 from standfast.agents.contract import PROBE_S_MIN
-from standfast.linux.netlink_messages import HEADER, parse_messages
+from standfast.linux.tcp_sockets import list_listeners, list_socket_inodes, open_socket_table
 
 _LISTEN = "0A"  # TCP_LISTEN
 _ACCEPTS = 0x10000  # the flag of a listening Unix socket
-_NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY = 4, 20
-_DUMP = 0x301  # NLM_F_REQUEST and NLM_F_DUMP
-_DIAG_REQUEST = struct.Struct("=BBxxI48x")  # inet_diag_req_v2: family, protocol, states
-_DIAG_REPLY = struct.Struct("=4xH2x16s44xI")  # inet_diag_msg: local port, local address, inode
 _RESPONSE_BYTES = 1024
-_SOCKET = re.compile(r"socket:\[(\d+)\]")
 
 
 class Endpoint(Struct, frozen=True, order=True):
@@ -62,7 +54,7 @@ CLOSE_PROBE = ProtocolProbe(responses=(b"",), closes=True)
 
 def list_endpoints(pid: int) -> tuple[Endpoint, ...]:
     """Return the listening sockets of a process."""
-    own = _list_socket_inodes(pid)
+    own = set(map(str, list_socket_inodes(pid)))
     found: set[Endpoint] = set()
     with suppress(OSError):
         found = query_tcp_listeners(own)
@@ -77,25 +69,9 @@ def list_endpoints(pid: int) -> tuple[Endpoint, ...]:
 
 def query_tcp_listeners(own: set[str]) -> set[Endpoint]:
     """Return the listening TCP sockets with these inodes. Unlike /proc, this scans no connections. Raises OSError."""
-    found = set()
-    for family, size in ((socket.AF_INET, 4), (socket.AF_INET6, 16)):
-        for body in _dump_listeners(family):
-            port, address, inode = _DIAG_REPLY.unpack_from(body)
-            if str(inode) in own:
-                found.add(Endpoint(_format_listen_address(address[:size]), socket.ntohs(port)))
-    return found
-
-
-def _dump_listeners(family: int) -> Iterator[bytes]:
-    request = _DIAG_REQUEST.pack(family, socket.IPPROTO_TCP, 1 << int(_LISTEN, 16))
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_SOCK_DIAG) as kernel:
-        kernel.settimeout(PROBE_S_MIN)
-        kernel.send(HEADER.pack(HEADER.size + len(request), _SOCK_DIAG_BY_FAMILY, _DUMP, 0, 0) + request)
-        while True:
-            for kind, body in parse_messages(kernel.recv(65536)):
-                if kind != _SOCK_DIAG_BY_FAMILY:  # the end of the dump, or an error
-                    return
-                yield body
+    with open_socket_table() as kernel:
+        listeners = [found for found in list_listeners(kernel) if str(found.inode) in own]
+    return {Endpoint(_format_listen_address(found.address), found.port) for found in listeners}
 
 
 def parse_tcp_listeners(text: str, own: set[str]) -> set[Endpoint]:
@@ -186,18 +162,6 @@ def _connect(where: Endpoint, exchange: ProtocolProbe, limit_s: float) -> socket
         connection.close()
         raise
     return connection
-
-
-def _list_socket_inodes(pid: int) -> set[str]:
-    """Return the inodes of a process's sockets."""
-    found = set()
-    with suppress(OSError), os.scandir(f"/proc/{pid}/fd") as entries:
-        for entry in entries:
-            with suppress(OSError):
-                match = _SOCKET.fullmatch(os.readlink(entry.path))  # noqa: PTH115
-                if match:
-                    found.add(match[1])
-    return found
 
 
 def _decode_listen_address(text: str) -> str:

@@ -3,7 +3,6 @@
 Made for programs that stay in the foreground and bring no script of their own.
 """
 
-import math
 import os
 import shlex
 import time
@@ -22,6 +21,7 @@ from standfast.agents.contract import (
 )
 from standfast.agents.servers import server_process
 from standfast.agents.servers.data_users import record_data_files, stop_data_users
+from standfast.agents.servers.resource_processes import choose_stop_wait_s
 from standfast.agents.servers.unit_environment import list_login_variables, read_environment_file
 from standfast.linux.waiting import wait_until
 from standfast.resources.declaration import RELOAD_SERVER
@@ -64,7 +64,7 @@ def _start(env: Mapping[str, str], out: TextIO) -> None:
 
 
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
-    wait_s = int(text) if (text := parameter(env, "shutdown_wait")) else math.inf
+    wait_s = int(text) if (text := parameter(env, "shutdown_wait")) else choose_stop_wait_s(env)
     _record_open_files(env)
     server_process.stop_server(env, out, wait_s=wait_s, number=_get_stop_signal(env))
     stop_data_users(env, out, wait_s=wait_s, number=_get_stop_signal(env))

@@ -7,18 +7,28 @@ A suspended process keeps its ports but serves no clients: it counts as hung, an
 holds has another state, and is left alone. Source: proc_pid_stat(5), signal(7).
 """
 
+import math
 import os
 import signal
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 
-from standfast.agents.contract import Exit, OperationError, get_hang_timeout_s, get_instance_name
+from standfast.agents.contract import (
+    Exit,
+    OperationError,
+    get_hang_timeout_s,
+    get_instance_name,
+    is_false_value,
+    parameter,
+)
 from standfast.agents.program_output import list_exclusive_output_files
+from standfast.agents.program_stop import FAILED_S
 from standfast.agents.servers.control_group import list_group_pids
 from standfast.agents.servers.unfinished_start import find_start_processes
 from standfast.linux import process_table
 from standfast.linux.waiting import wait_until
 from standfast.resources.declaration import HANG_S
+from standfast.wire.agent_calls import MAY_HANG_VARIABLE
 from standfast.wire.paths import PREFIX_VARIABLE
 
 _POLL_S = 0.1
@@ -69,6 +79,15 @@ def check_not_suspended(env: Mapping[str, str], pid: int, what: str, hang_s: flo
     """Raise OperationError if a process stays suspended for as long as a server may hang."""
     if not wait_until(lambda: not is_suspended(pid), get_hang_timeout_s(env, hang_s), _POLL_S):
         raise OperationError(Exit.GENERIC, f"{what} (process {pid}) is suspended by a signal")
+
+
+def choose_stop_wait_s(env: Mapping[str, str], *, may_hang: bool = False) -> float:
+    """Return how long a program without `shutdown_wait` may take to exit. One that hangs may ignore its signal.
+
+    `may_hang` is the agent's own finding; the daemon passes its findings in the environment.
+    """
+    may_hang |= env.get(MAY_HANG_VARIABLE) == "1"
+    return FAILED_S if may_hang and not is_false_value(parameter(env, "kill")) else math.inf
 
 
 def resume_processes(env: Mapping[str, str]) -> None:

@@ -46,7 +46,7 @@ from standfast.agents.programs import (
 from standfast.agents.servers import server_process
 from standfast.agents.servers.control_group import list_unit_pids
 from standfast.agents.servers.reloaded_workers import require_new_workers
-from standfast.agents.servers.resource_processes import check_not_suspended, is_suspended
+from standfast.agents.servers.resource_processes import check_not_suspended, choose_stop_wait_s, is_suspended
 from standfast.agents.servers.unit_permits import permit_unit, revoke_permit
 from standfast.linux.package_locks import is_package_manager_running
 from standfast.linux.process_table import ProcessToStop, read_process_name
@@ -407,7 +407,10 @@ def _stop_leftover_processes(
 
 def _stop_unit(env: Mapping[str, str], out: TextIO, unit: str, found: Mapping[str, str]) -> None:
     """Stop a unit under the common stop policy. `found` holds its previously read properties."""
-    wait_s = ProcessStopper(env, out, wait_s=read_integer_parameter(env, "shutdown_wait") or math.inf).wait_s
+    usual_s = choose_stop_wait_s(env)
+    if usual_s < math.inf and not (may_kill(env, found) and _has_default_timeout(found, "Stop")):
+        usual_s = math.inf
+    wait_s = ProcessStopper(env, out, wait_s=read_integer_parameter(env, "shutdown_wait") or usual_s).wait_s
     begun_at = time.monotonic()
     if is_suspended(int(found.get("MainPID") or 0)):  # else its ExecStop= waits in vain
         run_systemctl("kill", "--signal=CONT", "--", unit)

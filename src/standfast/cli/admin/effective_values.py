@@ -114,8 +114,10 @@ def describe_recovery(document: Document, name: str) -> str:
 
 def _list_times(node: ResourceNode, interval_s_min: int) -> Iterator[tuple[str, str]]:
     if node.type == ENDPOINT.type and not (endpoint := parse_endpoint(dict(node.parameters))).error:
-        yield from (("interval", str(endpoint.interval_s)), ("recover", str(int(endpoint.recover))))
-        if endpoint.recover:
+        yield "interval", str(endpoint.interval_s)
+        if endpoint.recover is not None:
+            yield "recover", str(int(endpoint.recover))
+        if endpoint.recover is not False:
             yield "recover_after", str(endpoint.recover_after_s)
     for operation in _TIMED_ACTIONS:
         if find_action(node, operation):

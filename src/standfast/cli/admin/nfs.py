@@ -7,7 +7,7 @@ from standfast.conf.edit.nfs_edits import PORT, create_nfs_service, index_file_s
 from standfast.conf.syntax.document import Document
 from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status, make_daemon_client
 from standfast.wire.control.protocol import GetStatus
-from standfast.wire.protocol_versions import ENDPOINTS_SINCE
+from standfast.wire.protocol_versions import SAFE_DEFAULTS_SINCE
 
 
 @Command(
@@ -44,7 +44,7 @@ def _create_nfs_service(args: Invocation) -> int:
         conf = create_nfs_service(conf, args.service, settings, {**share, "mountpoint": args.mount}, clients)
         if not _supports_endpoints(args):
             return conf
-        return add_tcp_endpoint(conf, args.service.removeprefix("service:"), args.address, PORT)
+        return add_tcp_endpoint(conf, args.service.removeprefix("service:"), PORT)
 
     return run_edit(args, edit)
 
@@ -54,5 +54,5 @@ def _supports_endpoints(args: Invocation) -> bool:
         return True
     return (
         extract_status(make_daemon_client(args.environ)(GetStatus(), timeout_s=ANSWER_S_MAX)).protocol
-        >= ENDPOINTS_SINCE
+        >= SAFE_DEFAULTS_SINCE
     )

@@ -1,4 +1,4 @@
-"""Recovers a service whose endpoint with `recover` keeps failing: at most one restart and one move, and no fencing.
+"""Recovers a service whose endpoint keeps failing: at most one restart and one move.
 
 Source: docs/dev/decisions/endpoints.md.
 """
@@ -13,6 +13,7 @@ from standfast.cluster.services.endpoints import (
     find_leader,
     judge_endpoints,
     list_endpoint_statuses,
+    may_recover,
 )
 from standfast.cluster.services.guest_disks import index_paused_guests
 from standfast.cluster.state import ClusterState, MemberStatus
@@ -61,7 +62,7 @@ def _recover_lasting_outage(
     for record in map(state.service, sorted(names & lasting)):
         if record and is_managed(state, record) and _is_recoverable_now(state, record):
             for verdict in judge_endpoints(state, record):
-                if _has_lasting_outage(record, verdict) and (
+                if _has_lasting_outage(state, record, verdict) and (
                     stops := _choose_recovery(state, record, verdict, context)
                 ):
                     return stops
@@ -69,9 +70,17 @@ def _recover_lasting_outage(
 
 
 def is_interrupted_by_endpoint(state: ClusterState, name: ServiceName) -> bool:
-    """Return True while an endpoint's recovery is in progress for the instance, or for one that it stops with."""
-    records = map(state.service, _list_recoverable_instances(state.config))
-    pending = [record.name for record in records if record and record.intent and record.intent.for_endpoint]
+    """Return True during a recovery by an endpoint with recover=1, of the instance or of one that it stops with.
+
+    Such an endpoint also reacts to wrong replies, whose cause may lie elsewhere. A default recovery follows a hang,
+    so its stop is treated like one after a failed monitor.
+    """
+    pending = [
+        record.name
+        for record in map(state.service, _list_recoverable_instances(state.config))
+        if record and record.intent and record.intent.for_endpoint
+        if any(endpoint.recover for endpoint in index_endpoints(state.config)[record.name])
+    ]
     seen = set(pending)
     while pending:
         graph, current = build_dependency_graph(state.config, state.removed_edges), pending.pop()
@@ -95,7 +104,7 @@ def _list_recoverable_instances(config: Cluster) -> frozenset[ServiceName]:
     return frozenset(
         name
         for name, endpoints in index_endpoints(config).items()
-        if any(endpoint.recover for endpoint in endpoints)
+        if any(endpoint.recover is not False for endpoint in endpoints)
         and index_instances(config)[name].on_fail is not OnFail.BLOCK
     )
 
@@ -134,9 +143,9 @@ def _is_serving(state: ClusterState, record: ServiceRecord | None) -> bool:
     )
 
 
-def _has_lasting_outage(record: ServiceRecord, verdict: EndpointVerdict) -> bool:
+def _has_lasting_outage(state: ClusterState, record: ServiceRecord, verdict: EndpointVerdict) -> bool:
     return (
-        verdict.endpoint.recover
+        may_recover(state, verdict.endpoint)
         and (verdict.endpoint.is_node_specific or not is_copy(record.name))
         and verdict.condition in (EndpointCondition.DOWN, EndpointCondition.LOCAL_ONLY)
         and None not in verdict.results.values()

@@ -28,7 +28,7 @@ from standfast.wire.endpoints import (
     EndpointResults,
     EndpointStatus,
 )
-from standfast.wire.protocol_versions import COPY_RESULTS_SINCE, ENDPOINTS_SINCE
+from standfast.wire.protocol_versions import COPY_RESULTS_SINCE, ENDPOINTS_SINCE, SAFE_DEFAULTS_SINCE
 
 REPORTED_INSTANCES_MAX = 200  # per log entry
 
@@ -113,6 +113,11 @@ def get_checked_definition(state: ClusterState, record: ServiceRecord) -> int:
     return record.running_definition if is_rolling else record.definition
 
 
+def may_recover(state: ClusterState, endpoint: Endpoint) -> bool:
+    """Return True if a failure of the endpoint can cause a recovery. Earlier releases require `recover` for that."""
+    return state.protocol >= SAFE_DEFAULTS_SINCE if endpoint.recover is None else endpoint.recover
+
+
 def judge_outcomes(own: CheckOutcome | None, observed: Sequence[CheckOutcome | None]) -> EndpointCondition:
     """Return the condition for the outcomes of the owner and of the observers. None is an outstanding result.
 
@@ -173,7 +178,7 @@ def build_endpoint_status(
         checks=checks,
         checks_replication=verdict.endpoint.checks_replication,
         leader=find_leader(state, record),
-        recoveries=record.endpoint_recoveries if verdict.endpoint.recover else 0,
+        recoveries=record.endpoint_recoveries if may_recover(state, verdict.endpoint) else 0,
     )
 
 
@@ -233,5 +238,5 @@ def _is_stable(state: ClusterState, record: ServiceRecord) -> bool:
             if result and result.outcome is CheckOutcome.PASSED
         )
         for verdict in verdicts
-        if verdict.endpoint.recover
+        if may_recover(state, verdict.endpoint)
     )

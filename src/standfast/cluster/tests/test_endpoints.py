@@ -6,12 +6,14 @@ from msgspec.structs import replace
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.participant_events import EndpointsChecked
 from standfast.cluster.replication.feature_level import describe_unsupported_config
-from standfast.cluster.services.endpoints import judge_outcomes, list_endpoint_statuses
+from standfast.cluster.services.endpoints import judge_outcomes, list_endpoint_statuses, may_recover
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_bounded_harm import DOMAIN, WEB, restart_all_daemons
 from standfast.cluster.tests.test_impairment import warn
+from standfast.resources.endpoint import parse_endpoint
 from standfast.wire.endpoints import CheckOutcome, EndpointResult, EndpointResults
 from standfast.wire.health import OverdueAction
+from standfast.wire.protocol_versions import SAFE_DEFAULTS_SINCE
 
 OUTCOMES = {
     "+": CheckOutcome.PASSED,
@@ -64,7 +66,7 @@ def test_verdict_on_the_outcomes_of_owner_and_observers(condition, cases):
 
 @pytest.mark.parametrize("operation", ["-r", "-R"])
 def test_results_are_void_after_a_move_or_restart(operation):
-    cluster = ConstrainedCluster(write_service(endpoint='tcp="a:80"'))
+    cluster = ConstrainedCluster(write_service(endpoint='tcp="a:80" recover="0"'))
     assert report(cluster, "---") == "stays"
     before = list_endpoint_statuses(cluster.state, cluster.state.service(WEB))
     cluster.tell(f"ask {operation} {WEB} by=1")
@@ -94,6 +96,17 @@ def test_recovery_is_bounded_also_across_daemon_restarts(policy, outcomes, cours
         steps.append(report(cluster, outcomes))
         restart_all_daemons(cluster)
     assert steps == course.split()
+
+
+def test_recovery_is_the_default_and_has_the_same_bounds():
+    cluster = ConstrainedCluster(write_service(endpoint='tcp="a:80"'))
+    assert [report(cluster, "---") for _ in range(3)] == ["restarts", "moves", "stays"]
+
+
+@pytest.mark.parametrize(("recover", "expected"), [("", False), ("1", True)])
+def test_default_recovery_waits_for_the_end_of_a_rolling_upgrade(recover, expected):
+    state = replace(ConstrainedCluster(write_service()).state, protocol=SAFE_DEFAULTS_SINCE - 1)
+    assert may_recover(state, parse_endpoint({"tcp": "a:80", "recover": recover})) is expected
 
 
 @pytest.mark.parametrize(
@@ -136,7 +149,7 @@ def test_router_decides_between_the_owner_and_its_only_observer(outcomes, router
     ],
 )
 def test_move_is_advised_only_if_the_owner_is_at_fault(routers, advice):
-    cluster = ConstrainedCluster(write_service(endpoint='tcp="a:80" observers="1"'))
+    cluster = ConstrainedCluster(write_service(endpoint='tcp="a:80" recover="0" observers="1"'))
     report(cluster, "+-", routers=routers)
     status = build_cluster_status(cluster.world.machines[1].daemon, 0, addresses={}, clients=0)
     assert status.problems[0].text.endswith(advice)
@@ -151,7 +164,9 @@ def test_brief_failure_and_frozen_service_are_not_recovered():
 
 @pytest.mark.parametrize(("back_end", "step"), [("---", "stays"), ("+++", "restarts")])
 def test_front_end_is_left_alone_while_its_back_end_fails(back_end, step):
-    cluster = ConstrainedCluster(write_service('depend="service:db"'), write_service("", "db", 'tcp="a:1"'))
+    cluster = ConstrainedCluster(
+        write_service('depend="service:db"'), write_service("", "db", 'tcp="a:1" recover="0"')
+    )
     report(cluster, back_end, "service:db")
     assert report(cluster, "xxx") == step
 

@@ -148,7 +148,7 @@ def test_service_is_starting_until_it_answers_and_only_a_failure_raises_an_alarm
     assert describe_status(cluster) == ("running",)
 
 
-WATCHED = write_service(endpoint='tcp="a:80"')
+WATCHED = write_service(endpoint='tcp="a:80" recover="0"')
 FAIL_STOP = (f"stop_fails {WEB} 2", f"check {WEB} failed", f"works {WEB}")
 
 

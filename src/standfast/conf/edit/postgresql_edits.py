@@ -55,6 +55,6 @@ def set_requirement(document: Document, name: str, requires: str) -> Document:
     return document
 
 
-def add_endpoint(document: Document, name: str, address: str, port: str) -> Document:
+def add_endpoint(document: Document, name: str, port: str) -> Document:
     """Add an endpoint to the virtual IP that follows the primary of the database `name`."""
-    return add_tcp_endpoint(document, f"{name}-ip", address, port or "5432")
+    return add_tcp_endpoint(document, f"{name}-ip", port or "5432")

@@ -3,6 +3,7 @@
 from msgspec import Struct
 
 from standfast.conf.edit import named_edits as named
+from standfast.conf.edit.address_edits import redirect_endpoints
 from standfast.conf.edit.element_edits import move_element_to, remove_element, share_resource
 from standfast.conf.edit.element_paths import (
     LocatedElement,
@@ -102,6 +103,7 @@ def set_resource(document: Document, resource: LocatedElement, settings: Setting
     if definition is not resource:
         local = {key: plain.pop(key) for key in list(plain) if key.startswith("__") or key == "ref"}
         document = named.update_element(document, resource.place, local)
+    document = redirect_endpoints(document, definition.element, plain)
     return named.update_element(document, definition.place, plain)
 
 

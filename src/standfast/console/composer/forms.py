@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.conf.edit.address_edits import redirect_endpoints
 from standfast.conf.edit.element_edits import add_element, set_attributes
 from standfast.conf.edit.element_paths import get_display_name, iter_located_children, locate_element
 from standfast.conf.edit.fence_edits import add_unfencing
@@ -235,7 +236,8 @@ def apply_submission(
         changed = select_changed_values(form.fields, attributes)
         if "attribute" in changed:
             refuse_used_health_check(document, locate_element(document, subject.place).element)
-        edited = set_attributes(document, subject.place, changed, typed.forgotten)
+        edited = redirect_endpoints(document, locate_element(document, subject.place).element, changed)
+        edited = set_attributes(edited, subject.place, changed, typed.forgotten)
     else:
         edited = add_element(document, subject.into, _get_section_path(subject), subject.kind, attributes)
     if any(

@@ -3,15 +3,14 @@
 Pure.
 """
 
-import re
 from collections.abc import Iterator, Mapping
 from functools import partial
 
 from msgspec.structs import replace
 
+from standfast.conf.edit.address_edits import format_host, replace_endpoint_hosts
 from standfast.conf.edit.domain_edits import make_private_domain_name, read_location, write_location
 from standfast.conf.edit.element_paths import LocatedElement, get_display_name, locate_element
-from standfast.conf.edit.endpoint_edits import format_host
 from standfast.conf.edit.named_edits import update_element
 from standfast.conf.edit.resource_edits import find_definition, list_resources
 from standfast.conf.edit.service_edits import require_service
@@ -107,7 +106,9 @@ def _copy_service(service: LocatedElement, document: Document, typed: FormSubmis
         resolved[id(resource.element)] = _set_values(element, values)
         if element.name == "ip" and "address" in values:
             hosts[format_host(element.get("address") or "")] = format_host(values["address"])
-    resolved = {key: _redirect_endpoint(element, hosts) for key, element in resolved.items()}
+    resolved = {
+        key: _set_values(element, replace_endpoint_hosts(element, hosts)) for key, element in resolved.items()
+    }
     copy = _replace_children(_set_values(_resolve_resource(document, service), {"name": name}), resolved)
     rm = locate_element(document, service.place.partition("/")[0]).element
     if service.parent.name == CLONE:
@@ -118,17 +119,6 @@ def _copy_service(service: LocatedElement, document: Document, typed: FormSubmis
     full_name = f"{service.element.name}:{name}"
     edited = update_element(edited, require_service(edited, full_name).place, {"domain": ""})
     return write_location(edited, require_service(edited, full_name), read_location(document, original))
-
-
-def _redirect_endpoint(element: Element, hosts: Mapping[str, str]) -> Element:
-    """Make an endpoint check the copy's virtual IP. `hosts` maps the original's addresses to the copy's."""
-    if element.name != "endpoint":
-        return element
-    values = {
-        key: re.sub(r"\[[^][]*\]|[\w.]+", lambda word: hosts.get(word[0], word[0]), element.get(key) or "")
-        for key in ("url", "tcp", "command")
-    }
-    return _set_values(element, values)
 
 
 def _set_values(element: Element, values: Mapping[str, str]) -> Element:

@@ -155,9 +155,7 @@ def _create_ip_service(document: Document, typed: FormSubmission, *programs: Res
 
 
 def _add_endpoint(document: Document, typed: FormSubmission, port: str = "") -> Document:
-    return add_tcp_endpoint(
-        document, typed.get("name"), typed.get("address"), port or typed.get(ENDPOINT_PORT.name)
-    )
+    return add_tcp_endpoint(document, typed.get("name"), port or typed.get(ENDPOINT_PORT.name))
 
 
 def _create_nfs_service(document: Document, typed: FormSubmission) -> Document:
@@ -452,7 +450,7 @@ _POSTGRESQL = GuidedForm(
     validate=_validate_database,
     apply=_create_database,
     add_endpoint=lambda document, typed: postgresql_edits.add_endpoint(
-        document, typed.get("name"), typed.get("address"), typed.get("port")
+        document, typed.get("name"), typed.get("port")
     ),
 )
 _GFS2 = GuidedForm(

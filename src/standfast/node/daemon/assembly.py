@@ -60,6 +60,7 @@ from standfast.node.daemon.exit_reason import (
 from standfast.node.daemon.exit_sequence import ExitSequence
 from standfast.node.daemon.fencing.fence_subsystem import FenceSubsystem
 from standfast.node.daemon.fencing.self_fencing_subsystem import SelfFencingSubsystem
+from standfast.node.daemon.hang_subsystem import HangSubsystem
 from standfast.node.daemon.health.alert_service_watch import AlertServiceWatch
 from standfast.node.daemon.health.health_subsystem import HealthSubsystem
 from standfast.node.daemon.health.link_and_mount_watch import LinkAndMountWatch
@@ -283,6 +284,7 @@ class Daemon:
             *([] if systemd is None else [UnitGuardSubsystem(runtime, self._service_manager, systemd)]),
             self._iscsi,
             self._endpoints,
+            HangSubsystem(runtime, self._service_manager),
             self._locks,
             self._attributes,
             self._operators,

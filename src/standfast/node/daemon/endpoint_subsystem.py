@@ -16,6 +16,7 @@ from standfast.cluster.services.endpoints import (
     get_checked_definition,
     judge_endpoints,
     list_checking_members,
+    may_recover,
 )
 from standfast.cluster.services.probation_end import is_restarting_in_place
 from standfast.cluster.state import ClusterState
@@ -31,9 +32,9 @@ from standfast.node.services.endpoint_monitor import EndpointMonitor, MonitoredE
 from standfast.node.services.router_watch import RouterWatch
 from standfast.resources.endpoint import ENDPOINT, Endpoint
 from standfast.services.instance_index import index_endpoints
-from standfast.services.state.record import ServiceRecord
+from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.client_reachability import LookAround, NetworkProbe
-from standfast.wire.endpoints import EndpointResults
+from standfast.wire.endpoints import FAILURES, EndpointCondition, EndpointResults
 from standfast.wire.protocol_versions import PROBATION_SINCE, ROUTER_VERDICT_SINCE
 
 PAUSE_S = 0.1  # between two updates, so that many changes share a log entry
@@ -47,6 +48,7 @@ class EndpointSubsystem(Subsystem):
         self, runtime: DaemonRuntime, executor: AgentExecutor, services: LocalServiceManager
     ) -> None:
         self._services = services
+        self._hangs = services.walker.resource_warnings.hangs
         self._executor = executor
         self._router = RouterWatch()
         self._runtime = runtime
@@ -57,13 +59,18 @@ class EndpointSubsystem(Subsystem):
         self._starts = StartTimes()
         self._checks: dict[tuple[ServiceName, tuple[int, ...], Endpoint], MonitoredEndpoint] = {}
         self._reported: dict[ServiceName, EndpointResults] = {}
+        self._answered: dict[ServiceName, set[Endpoint]] = {}  # kept only through a recovery
 
     def handle_state_change(self) -> None:
         """Schedule an update if the state has changed and has, or had, endpoints."""
         state = self._runtime.get_participant().session.state
         if state is not self._state:
             self._state = state
-            if self._checks or (state is not None and index_endpoints(state.config)):
+            if (
+                self._checks
+                or self._hangs.unanswering
+                or (state is not None and index_endpoints(state.config))
+            ):
                 self._changed.set()
 
     async def run(self) -> None:
@@ -95,6 +102,8 @@ class EndpointSubsystem(Subsystem):
         results: dict[ServiceName, EndpointResults] = {}
         if (state := self._state) is not None:
             self._starts.observe_state(state, time.monotonic())
+            for name in self._answered.keys() - index_endpoints(state.config).keys():
+                del self._answered[name]
             for record, endpoint in self._iter_assignments(state):
                 awaiting = find_awaiting_role(state, record)
                 source = (
@@ -114,6 +123,8 @@ class EndpointSubsystem(Subsystem):
                 check.is_managed = not record.frozen and state.maintenance is None
                 check.is_observed = endpoint.observers > 0 and len(state.members) > 1
                 check.was_recovered = record.endpoint_recoveries > 0
+                check.may_recover = may_recover(state, endpoint)
+                self._share_answer(state, record, endpoint, check)
                 if (result := check.result) is not None:
                     if state.protocol < PROBATION_SINCE:
                         result = replace(result, since_s=0)
@@ -125,10 +136,47 @@ class EndpointSubsystem(Subsystem):
                     check.shorten_startup(time.monotonic())
         if self._checks != earlier:
             self._monitor.assign(tuple(self._checks.values()))
+        self._record_unanswering_services(results)
         self._add_router_results(results)
         if results != self._reported:
             self._reported = results
             self._runtime.dispatcher.dispatch(EndpointsChecked(results=results))
+
+    def _share_answer(
+        self, state: ClusterState, record: ServiceRecord, endpoint: Endpoint, check: MonitoredEndpoint
+    ) -> None:
+        """Tell a check that its endpoint has answered before a recovery, or has answered another node.
+
+        Otherwise no move could follow a restart, and one observer that never had an answer would prevent a recovery.
+        """
+        answered = self._answered.setdefault(record.name, set())
+        if check.has_answered:
+            answered.add(endpoint)
+        elif check.was_recovered and endpoint in answered:
+            check.has_answered = True
+        else:
+            answered.discard(endpoint)
+            check.has_answered |= check.result is not None and any(
+                verdict.endpoint is endpoint
+                and verdict.condition is EndpointCondition.DOWN
+                and any(failure.is_lasting for failure in verdict.failures)
+                for verdict in judge_endpoints(state, record)
+            )
+
+    def _record_unanswering_services(self, results: dict[ServiceName, EndpointResults]) -> None:
+        """Note the local services whose next stop may find a hung program. The note lasts until that stop has ended."""
+        me, state = self._runtime.setup.me.nodeid, self._state
+        unanswering = set()
+        for name in {*results, *self._hangs.unanswering}:
+            record = state and state.service(name)
+            if not record or record.owner != me or record.state is ServiceState.STARTING:
+                continue
+            own = results[name].by_name.values() if name in results else ()
+            if record.state is not ServiceState.STARTED or any(
+                result.is_lasting and result.outcome in FAILURES for result in own
+            ):
+                unanswering.add(name)
+        self._hangs.unanswering = unanswering
 
     def _add_router_results(self, results: dict[ServiceName, EndpointResults]) -> None:
         """Probe the router while any of these endpoints is disputed, and add the outcome to their results."""
@@ -170,6 +218,7 @@ class EndpointSubsystem(Subsystem):
             is_owner=record.owner == setup.me.nodeid,
             startup_until_s=now_s + (0 if source.awaited_checks else startup_s),  # clients wait meanwhile
             get_last_start_s=partial(self._services.get_last_start_s, record.name),
+            is_server_busy=lambda: record.name in self._hangs.busy,
         )
 
 

@@ -1,20 +1,28 @@
 """Tracks the agent calls that cannot run for lack of resources, and the status checks that have not answered.
 
-Pure. Times are monotonic seconds.
+Times are monotonic seconds.
 """
 
 from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from shlex import quote
 
 from msgspec import Struct
 
+from standfast.alerting.problem_builder import shorten_service_name
+from standfast.conf.instances import get_configured_name
 from standfast.ids import ServiceName
+from standfast.linux.process_table import read_process_stat
 from standfast.linux.shortage import SHORTAGE_REMEDY
+from standfast.node.services.process_exit_watch import read_pid_file
 from standfast.resources.agent_call import AgentOperation, find_action
 from standfast.resources.resource import ResourceNode
 from standfast.resources.walk import RunAgent
 from standfast.wire.health import OverdueAction, WarningFields
 
 ANSWER_S_MAX = 15  # a status check is overdue after this time
+SUSPENDED_S_MAX = 2  # or after this time, if it waits for a process that a signal has stopped
 SHORTAGE_S_MIN = 2.0  # a shorter shortage is not reported
 SHORTAGE_GAP_S = 5.0  # a shortage has ended when no attempt has failed for this long
 STOP_DELAY_S_MAX = 120  # a stop that could not run for this long is overdue
@@ -31,19 +39,30 @@ class _Shortage(Struct, frozen=True):
     reason: str
 
 
+class _Check(Struct, frozen=True):
+    """A status check that has not answered yet."""
+
+    call: RunAgent
+    began_s: float
+    declared_s: int  # its timeout in cluster.conf, or 0
+    pid_file: str
+
+
 class AgentDelays:
     """The delayed agent calls of one node."""
 
     def __init__(self) -> None:
         self.address_conflicts: dict[ServiceName, WarningFields] = {}  # of the starts that wait
-        self._checks: dict[ServiceName, tuple[RunAgent, float, int]] = {}  # with its start and its limit
+        self._checks: dict[ServiceName, _Check] = {}
         self._shortages: dict[ServiceName | None, _Shortage] = {}  # of each stop; None: of the whole node
 
-    def begin_check(self, service: ServiceName, node: ResourceNode, call: RunAgent, now_s: float) -> None:
+    def begin_check(
+        self, service: ServiceName, node: ResourceNode, call: RunAgent, now_s: float, pid_file: str = ""
+    ) -> None:
         """Start timing a check, unless it repeats an unanswered one. A configured timeout declares it slow."""
         action = find_action(node, AgentOperation.STATUS, call.depth)
         declared_s = action.timeout_s if action is not None and action.timeout_written else 0
-        self._checks.setdefault(service, (call, now_s, max(ANSWER_S_MAX, declared_s)))
+        self._checks.setdefault(service, _Check(call, now_s, declared_s, pid_file))
 
     def end_check(self, service: ServiceName) -> None:
         """Stop timing the check of a service."""
@@ -76,13 +95,8 @@ class AgentDelays:
                 problem = f"its node has been unable to run its stop for more than {STOP_DELAY_S_MAX} s"
                 remedy = "fix the shortage, or fail over with: standfast fence node NODE"
                 yield stopping, OverdueAction.STOP, WarningFields(problem, remedy)
-        for service, (call, began_s, limit_s) in self._checks.items():
-            if now_s - began_s >= limit_s:
-                warning = WarningFields(
-                    f'the monitor of {call.agent} "{call.name}" has not answered for more than {limit_s} s',
-                    "check the resource, or, if its monitor is always this slow, raise "
-                    f"monitor{f'.{call.depth}' if call.depth else ''}.timeout with: standfast resource set",
-                )
+        for service, check in self._checks.items():
+            if warning := _describe_overdue_check(service, check, now_s - check.began_s):
                 yield service, OverdueAction.MONITOR, warning
 
     def _drop_ended_shortages(self, now_s: float) -> None:
@@ -91,3 +105,29 @@ class AgentDelays:
             for key, shortage in self._shortages.items()
             if now_s - shortage.last_s <= SHORTAGE_GAP_S
         }
+
+
+def _describe_overdue_check(service: ServiceName, check: _Check, waited_s: float) -> WarningFields | None:
+    call, limit_s = check.call, max(ANSWER_S_MAX, check.declared_s)
+    name = quote(shorten_service_name(get_configured_name(service)))
+    if waited_s >= SUSPENDED_S_MAX and check.pid_file and (pid := _find_suspended_process(check.pid_file)):
+        return WarningFields(
+            f'{call.agent} "{call.name}" is suspended by a signal (process {pid})',
+            f"resume it with SIGCONT, or prevent its recovery with: standfast service freeze {name}",
+        )
+    if waited_s < limit_s:
+        return None
+    setting = f"monitor{f'.{call.depth}' if call.depth else ''}.timeout"
+    return WarningFields(
+        f'the monitor of {call.agent} "{call.name}" has not answered for more than {limit_s} s',
+        "check the resource, or, if its monitor is always this slow, run: "
+        f"standfast resource set {name} {quote(f'{call.agent}:{call.name}')} {setting}=DURATION",
+    )
+
+
+def _find_suspended_process(pid_file: str) -> int | None:
+    with suppress(OSError):
+        for pid, start in read_pid_file(Path(pid_file)):
+            if (stat := read_process_stat(pid)) and (stat.start_time, stat.state) == (start, "T"):
+                return pid
+    return None

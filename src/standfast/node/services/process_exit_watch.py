@@ -24,7 +24,7 @@ from standfast.wire.paths import paths_under
 
 PAUSE_S = 0.5  # minimum interval between notifications per resource; some replace processes constantly
 
-_RecordedProcess = tuple[int, str]  # PID and start time
+RecordedProcess = tuple[int, str]  # PID and start time
 _PIDFD_INFO = struct.Struct("=Q52xi")  # the mask and the exit code of struct pidfd_info
 _PIDFD_GET_INFO = 0xC040FF0B
 _PIDFD_INFO_EXIT = 1 << 3
@@ -42,8 +42,8 @@ class ProcessExitWatch:
         self._pid_files: dict[str, Path] = {}
         self._on_exit = on_exit
         self._loop = asyncio.get_running_loop()
-        self._descriptors: dict[tuple[ResourceKey, _RecordedProcess], int] = {}
-        self._ended: dict[ResourceKey, set[_RecordedProcess]] = {}  # reported, and still in the PID file
+        self._descriptors: dict[tuple[ResourceKey, RecordedProcess], int] = {}
+        self._ended: dict[ResourceKey, set[RecordedProcess]] = {}  # reported, and still in the PID file
         self._exits: dict[ResourceKey, int] = {}  # how the first process of each resource ended
         self._notified_at: dict[ResourceKey, float] = {}
         self._pending: dict[ResourceKey, asyncio.TimerHandle] = {}
@@ -84,7 +84,7 @@ class ProcessExitWatch:
         instance = f"{node.type}:{node.name}"
         if instance not in self._pid_files:  # cached, because the path is needed after every check
             self._pid_files[instance] = Path(self._paths.get_resource_pid_file(instance))
-        processes = set(_read_pid_file(self._pid_files[instance]))
+        processes = set(read_pid_file(self._pid_files[instance]))
         ended = self._ended[node.key] = self._ended.get(node.key, set()) & processes
         for recorded in processes - ended:
             watched = (node.key, recorded)
@@ -102,7 +102,7 @@ class ProcessExitWatch:
             self._loop.add_reader(descriptor, self._handle_exit, watched)
         return all_alive
 
-    def _handle_exit(self, watched: tuple[ResourceKey, _RecordedProcess]) -> None:
+    def _handle_exit(self, watched: tuple[ResourceKey, RecordedProcess]) -> None:
         key, recorded = watched
         if (returncode := read_returncode(self._descriptors[watched], *recorded)) is not None:
             self._exits.setdefault(key, returncode)
@@ -124,13 +124,13 @@ class ProcessExitWatch:
         self._notified_at[key] = self._loop.time()
         self._on_exit(key)
 
-    def _unwatch(self, watched: tuple[ResourceKey, _RecordedProcess]) -> None:
+    def _unwatch(self, watched: tuple[ResourceKey, RecordedProcess]) -> None:
         descriptor = self._descriptors.pop(watched)
         self._loop.remove_reader(descriptor)
         os.close(descriptor)
 
 
-def _read_pid_file(pid_file: Path) -> Iterator[_RecordedProcess]:
+def read_pid_file(pid_file: Path) -> Iterator[RecordedProcess]:
     """Yield the processes listed in a PID file, or nothing if it is unreadable."""
     try:
         lines = read_file(pid_file).decode(errors="replace").splitlines()
@@ -142,7 +142,7 @@ def _read_pid_file(pid_file: Path) -> Iterator[_RecordedProcess]:
             yield int(pid), start
 
 
-def _open_pidfd(recorded: _RecordedProcess) -> int | None:
+def _open_pidfd(recorded: RecordedProcess) -> int | None:
     """Return a pidfd for a recorded process, or None if it has exited. Raises OSError."""
     pid, start = recorded
     try:

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from standfast.ids import ServiceName
 from standfast.node.services.address_conflicts import explain_address_conflict
 from standfast.node.services.agent_delays import AgentDelays
+from standfast.node.services.hangs import ObservedHangs
 from standfast.resources.agent_call import DEGRADED, RUNNING_PROMOTED, AgentOperation
 from standfast.resources.ocf_agents import PREFIX
 from standfast.resources.resource import ResourceKey
@@ -29,6 +30,7 @@ class ResourceWarnings:
 
     def __init__(self) -> None:
         self.delays = AgentDelays()
+        self.hangs = ObservedHangs()
         self._degraded: dict[tuple[ServiceName, ResourceKey], tuple[WarningFields, ...]] = {}
         self._start_warnings: dict[tuple[ServiceName, ResourceKey], tuple[WarningFields, ...]] = {}
         self._waits: dict[ServiceName, tuple[WarningFields, ...]] = {}
@@ -139,6 +141,10 @@ class ResourceWarnings:
     def find_full_disk_warning(self, service: ServiceName, keys: Collection[ResourceKey]) -> str:
         """Return the disk-full warning from the last check of one of these file systems, or "" if none is full."""
         return next((text for (name, key), text in self._full.items() if name == service and key in keys), "")
+
+    def list_states(self) -> tuple[ResourceState, ...]:
+        """Return the states that agents have reported, and those that the daemon has observed."""
+        return tuple((self.states | self.hangs.states).values())
 
     def get_warnings(self) -> dict[ServiceName, tuple[WarningFields, ...]]:
         """Return the warnings of each service that has any."""

@@ -59,6 +59,7 @@ from standfast.wire.agent_calls import (
     ADDRESSES_VARIABLE,
     CONFLICT_VARIABLE,
     DEADLINE_VARIABLE,
+    MAY_HANG_VARIABLE,
     MAY_REPAIR_VARIABLE,
     MEMBERS_VARIABLE,
     NODE_VARIABLE,
@@ -71,7 +72,7 @@ from standfast.wire.agent_calls import (
 from standfast.wire.guest_disks import DISKS_VARIABLE, GuestDisks
 from standfast.wire.health import AgentFailure
 from standfast.wire.ledger import PART_DOWN
-from standfast.wire.paths import PREFIX_VARIABLE, quote_file_name
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quote_file_name
 from standfast.wire.replica_agent import ORDER_VARIABLE, ReplicaOrder
 
 TRIES_MAX = 2  # attempts for an agent that is lost when the fork server dies, and for a check that is killed
@@ -179,6 +180,7 @@ class ResourceTreeWalker:
         self._programs = programs
         self._output_directory = output_directory
         self._prefix = prefix
+        self._paths = paths_under(prefix)
         self._nodename = nodename
         self._environment_file = locate_site_environment(prefix)
         self.nodes: Mapping[str, int] = {}  # the id of each configured node, in file order
@@ -535,9 +537,17 @@ class ResourceTreeWalker:
                 return AgentOutcome(exit_code=0)
             order = structs.replace(order, environment=(*order.environment, (PRECAUTION_VARIABLE, "1")))
         is_monitor = call.operation is agent_call.AgentOperation.STATUS and not context.is_search
+        hangs = self.resource_warnings.hangs
         if is_monitor:
-            self.resource_warnings.delays.begin_check(context.service, node, call, self._loop.time())
+            if failure := hangs.find_failure(context.service, node):
+                return AgentOutcome(exit_code=1, output=f"{node.type}:{node.name}: {failure}")
+            pid_file = self._paths.get_resource_pid_file(node.instance or f"{node.type}:{node.name}")
+            self.resource_warnings.delays.begin_check(
+                context.service, node, call, self._loop.time(), pid_file
+            )
         if call.operation is agent_call.AgentOperation.STOP:
+            if hangs.should_hurry_stop(context.service, node):
+                order = structs.replace(order, environment=(*order.environment, (MAY_HANG_VARIABLE, "1")))
             order = structs.replace(order, on_wait=partial(self._report_wait, context, node))
         slow = self._loop.call_later(self._slow_s, self._log_slow_agent, context, call)
         try:

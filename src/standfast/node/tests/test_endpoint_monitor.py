@@ -54,15 +54,62 @@ def test_recovery_waits_for_the_warm_up_after_a_restart_in_place(checks, is_obse
     assert list_reports(checks, is_managed=True, is_observed=is_observed, startup_until_s=0) == reports
 
 
+@pytest.mark.parametrize(
+    ("checks", "recover", "is_lasting"),
+    [
+        pytest.param("+--------", "", True, id="falls silent"),
+        pytest.param("---------", "", False, id="has never answered"),
+        pytest.param("+xxxxxxxx", "", False, id="wrong replies"),
+        pytest.param("+xxxxxx--", "", False, id="brief silence after wrong replies"),
+        pytest.param("+xxxxx---", "", True, id="lasting silence after wrong replies"),
+        pytest.param("+-bbbbbb-", "", False, id="serves other clients"),
+        pytest.param("+--------", "0", False, id="turned off"),
+        pytest.param("xxxxxxxxx", "1", True, id="turned on"),
+    ],
+)
+def test_default_recovery_needs_an_answer_and_then_silence(checks, recover, is_lasting):
+    assert ("!" in list_reports(checks, is_managed=True, startup_until_s=0, recover=recover)) == is_lasting
+
+
+@pytest.mark.parametrize(
+    ("timeout", "answer_s", "limits_s"), [("", 0.1, [2, 10]), ("", 1.5, [6, 10]), ("10", 0.1, [10, 10])]
+)
+def test_timeout_of_a_quick_server_is_confirmed_quickly(timeout, answer_s, limits_s):
+    endpoint = parse_endpoint({"url": "http://a/", "timeout": timeout})
+    monitored = MonitoredEndpoint(endpoint, is_owner=True, get_last_start_s=float, startup_until_s=0)
+    monitored.record_probe(ProbeResult(CheckOutcome.PASSED), 0, answer_s, 0)
+    found = []
+    for began_s in (2, 12):
+        monitored.record_probe(ProbeResult(CheckOutcome.FAILED), began_s, began_s + 10, 0)
+        found.append(monitored.next_check.timeout_s)
+    assert found == limits_s
+
+
 def list_reports(
-    checks, *, is_managed, is_observed=False, has_other_result=False, recover_after="3", **options
+    checks,
+    *,
+    is_managed,
+    is_observed=False,
+    has_other_result=False,
+    recover="1",
+    recover_after="3",
+    **options,
 ):
-    """There is one check a second; "r" fails after a restart. "!" is a lasting failure, and "." no report."""
+    """There is one check a second. "!" is a lasting failure, and "." no report.
+
+    "r" fails after a restart, "x" gets a wrong reply, and "b" fails while the server is busy with other clients.
+    """
     endpoint = parse_endpoint(
-        {"command": "/a", "recover": "1", "recover_after": recover_after, "startup_wait": "8"}
+        {"command": "/a", "recover": recover, "recover_after": recover_after, "startup_wait": "8"}
     )
     starts_s = [0]
-    monitored = MonitoredEndpoint(endpoint, is_owner=True, get_last_start_s=lambda: starts_s[-1], **options)
+    monitored = MonitoredEndpoint(
+        endpoint,
+        is_owner=True,
+        get_last_start_s=lambda: starts_s[-1],
+        is_server_busy=lambda: sign == "b",
+        **options,
+    )
     monitored.is_managed, monitored.is_observed = is_managed, is_observed
     found = ""
     if has_other_result:
@@ -73,7 +120,7 @@ def list_reports(
         probe = (
             ProbeResult(CheckOutcome.PASSED)
             if sign == "+"
-            else ProbeResult(CheckOutcome.FAILED, f"at {now_s}")
+            else ProbeResult(CheckOutcome.FAILED, f"at {now_s}", has_replied=sign == "x")
         )
         has_changed = monitored.record_probe(probe, now_s, now_s, now_s)
         found += "." if not has_changed else "!" if monitored.result.is_lasting else sign.replace("r", "-")

@@ -30,7 +30,7 @@ from standfast.operations.config.change import ChangeConfig, ConfigChange, Edit
 from standfast.operations.daemon_client import ANSWER_S_MAX
 from standfast.wire.control.config import GetPlan
 from standfast.wire.control.config_plan import Plan
-from standfast.wire.protocol_versions import ENDPOINTS_SINCE, IN_PLACE_SINCE
+from standfast.wire.protocol_versions import IN_PLACE_SINCE, SAFE_DEFAULTS_SINCE
 from standfast.wire.steps.postgresql_losses import (
     add_losses,
     describe_unfenced_failover,
@@ -156,13 +156,13 @@ def _plan_handover(context: ClusterContext, request: AdoptPostgresql, nodes: tup
     if request.replication == "strict" and not is_strict_later:
         settings["replication"] = "strict"
 
-    has_endpoints = fetch_service_status(context).protocol >= ENDPOINTS_SINCE
+    has_endpoints = fetch_service_status(context).protocol >= SAFE_DEFAULTS_SINCE
 
     def edit(document: Document) -> Document:
         document = _add_clone(document, request.name, server, nodes, password)
         document = _apply_options(request, clone_service(document, request.name, settings))
         if request.address and has_endpoints:
-            return postgresql_edits.add_endpoint(document, request.name, request.address, str(server.port))
+            return postgresql_edits.add_endpoint(document, request.name, str(server.port))
         return document
 
     change = _validate_edit(context, edit)

@@ -78,6 +78,16 @@ def test_http_reply_is_judged(pieces: Iterable[bytes], values: dict[str, str], e
         assert probe(url=f"http://127.0.0.1:{port}", **values) == expected
 
 
+@pytest.mark.parametrize(
+    ("reply", "has_replied"), [(b"HTTP/1.1 502 Bad Gateway\r\n\r\n", True), (None, False)]
+)
+def test_wrong_reply_is_told_apart_from_silence(reply: bytes | None, has_replied: bool) -> None:
+    with serve([reply or b""]) as (port, _), socket.create_server(("127.0.0.1", 0)) as silent:
+        url = f"http://127.0.0.1:{port if reply else silent.getsockname()[1]}/"
+        result = probe_endpoint(parse_endpoint({"url": url, "timeout": "1"}))
+    assert (result.has_passed, result.has_replied) == (False, has_replied)
+
+
 def test_request_has_credentials_and_server_name() -> None:
     with serve([OK, b"\r\n"]) as (port, requests):
         assert probe(url=f"http://a:b%40@localhost:{port}/x?y#z", server_name="www") == "passed"

@@ -20,8 +20,8 @@ def bind_fixed_port(handler):
 @pytest.mark.parametrize(
     ("kind", "address", "sockets", "expected"),
     [
-        ("samba", "10.0.0.1/24", [("tcp", "*", 139), ("tcp", "*", 445)], "10.0.0.1:445"),
-        ("postgres-8", "fd00::1", [("tcp", "127.0.0.1", 5432)], "[fd00::1]:5432"),
+        ("samba", "10.0.0.1/24", [("tcp", "*", 139), ("tcp", "*", 445)], "445"),
+        ("postgres-8", "fd00::1", [("tcp", "127.0.0.1", 5432)], "5432"),
         ("apache", "10.0.0.1", [("tcp", "127.0.0.1", 80)], None),
         ("systemd", "fd00::1", [("tcp", "0.0.0.0", 80)], None),
         ("systemd", "10.0.0.1", [("udp", "*", 53), ("tcp", "*", 41234), ("tcp", "10.0.0.2", 80)], None),
@@ -43,4 +43,7 @@ def test_front_page_is_checked_only_if_it_would_pass(status, attribute):
         check = choose_check(
             "10.0.0.1", [("tcp", "*", server.server_port)], ServerProfile(type="nginx", attributes={})
         )
-    assert f"10.0.0.1:{server.server_port}" in check[attribute]
+    assert (
+        check[attribute]
+        == {"url": f"http://:{server.server_port}/", "tcp": str(server.server_port)}[attribute]
+    )

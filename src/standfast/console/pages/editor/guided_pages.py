@@ -35,7 +35,7 @@ from standfast.console.pages.editor.editing import (
 from standfast.console.pages.editor.form_submission import parse_submission, redirect_after_edit, try_edit
 from standfast.console.pages.page_rendering import get_requested_cluster
 from standfast.console.web.request_context import RequestContext
-from standfast.wire.protocol_versions import ENDPOINTS_SINCE
+from standfast.wire.protocol_versions import SAFE_DEFAULTS_SINCE
 
 _FORMS = {form.key: form for form in SERVICE_TEMPLATES}
 _SECTIONS = {CONSTRAINT: CONSTRAINTS, "gfs2": SETTINGS}  # the page that shows the result, if not the services
@@ -106,7 +106,7 @@ def _get_form(visit: RequestContext, document: Document, fields: Mapping[str, st
     if (add_endpoint := form.add_endpoint) is None:
         return form
     status = get_requested_cluster(visit).status if visit.cluster else None  # a file's release is unknown
-    if status is not None and status.protocol >= ENDPOINTS_SINCE:
+    if status is not None and status.protocol >= SAFE_DEFAULTS_SINCE:
         return replace(form, apply=lambda edited, typed: add_endpoint(form.apply(edited, typed), typed))
     return replace(
         form,

@@ -269,7 +269,7 @@ def test_fence_test_reports_an_unreachable_node_and_saves_nothing(visitor: Visit
     assert visitor.console.drafts.get("votus", "jo") is None
 
 
-@pytest.mark.parametrize(("protocol", "expected"), [(4, []), (5, ["10.1.4.150:80", "10.1.4.151:80"])])
+@pytest.mark.parametrize(("protocol", "expected"), [(7, []), (8, ["80", "80"])])
 def test_service_and_its_duplicate_get_endpoints_if_all_members_support_them(
     tmp_path: Path, protocol: int, expected: list[str]
 ) -> None:

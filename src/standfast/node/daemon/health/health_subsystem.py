@@ -81,7 +81,7 @@ class WarningReporter:
     def report_changes(self) -> None:
         """Report all warnings if they differ from the last report."""
         warnings, now_ms = self._collect_warnings(), read_boottime_ms()
-        storage, resources = self._get_storage(), tuple(self._warnings.states.values())
+        storage, resources = self._get_storage(), self._warnings.list_states()
         subjects = frozenset(map(_strip_numbers_from_warning, warnings)).union(storage).union(resources)
         has_alerts = self._has_alert_service()
         if (subjects, has_alerts) != self._reported or now_ms - self._reported_ms >= REFRESH_MS:

@@ -1,0 +1,49 @@
+"""What the daemon itself has observed about hangs on this node, for the agent calls and the status that depend on it."""
+
+from msgspec import Struct
+
+from standfast.ids import ServiceName
+from standfast.linux.process_table import read_start_time
+from standfast.node.services.process_exit_watch import RecordedProcess
+from standfast.resources.agent_call import AgentOperation, find_action
+from standfast.resources.resource import ResourceNode
+from standfast.wire.resource_state import ResourceState
+
+
+class Hang(Struct, frozen=True):
+    """A server that accepts no connections. With a `failure`, its monitor fails with that message."""
+
+    process: RecordedProcess
+    failure: str = ""
+
+
+class ObservedHangs:
+    """The findings of the port watch and of the endpoint checks. Resources are named TYPE:NAME."""
+
+    def __init__(self) -> None:
+        self.servers: dict[tuple[ServiceName, str], Hang] = {}
+        self.states: dict[tuple[ServiceName, str], ResourceState] = {}
+        self.busy: set[ServiceName] = set()  # one of its servers lets clients wait, but works
+        self.unanswering: set[ServiceName] = (
+            set()
+        )  # an endpoint has a lasting failure on this node, the owner
+
+    def find_failure(self, service: ServiceName, node: ResourceNode) -> str:
+        """Return why the resource's monitor must fail, or ""."""
+        hang = self._find_hang(service, node)
+        return hang.failure if hang else ""
+
+    def should_hurry_stop(self, service: ServiceName, node: ResourceNode) -> bool:
+        """Return True if the resource may hang, and cluster.conf sets no timeout for its stop."""
+        action = find_action(node, AgentOperation.STOP)
+        if action is not None and action.timeout_written:
+            return False
+        return service in self.unanswering or self._find_hang(service, node) is not None
+
+    def _find_hang(self, service: ServiceName, node: ResourceNode) -> Hang | None:
+        """Return the resource's hang, unless it is that of a process which has since been replaced."""
+        hang = self.servers.get((service, f"{node.type}:{node.name}"))
+        try:
+            return hang if hang and read_start_time(hang.process[0]) == hang.process[1] else None
+        except OSError:
+            return None
