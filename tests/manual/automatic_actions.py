@@ -10,6 +10,7 @@ from standfast.agents import program_stop
 from standfast.agents.network import ip
 from standfast.agents.postgresql import liveness as postgresql
 from standfast.agents.postgresql import progress, standby
+from standfast.agents.storage import hung_disk
 from standfast.cluster.services import stop_retries
 from standfast.cluster.state import GRACE_MS
 from standfast.cluster.store.fencing_limit import RECOVERED_AFTER_S
@@ -219,6 +220,15 @@ def _list_fencings() -> Iterator[Row]:
         fence,
         f"{SILENT_PINGS:g} ping intervals",
         "power_probe",
+    )
+    yield (
+        "A disk hangs, or a killed process does not exit, and that blocks a failover",
+        fence,
+        (
+            f"{hung_disk.MONITOR_ANSWER_S_MAX:g} s for the monitor, and {hung_disk.ANSWER_S_MAX:g} s for each stop; "
+            f"{program_stop.KILL_S_MAX:g} s after SIGKILL"
+        ),
+        "hardrecovery kill monitor.timeout",
     )
     yield (
         "A stop or a monitor fails (opt-in, except for the stop of a primary)",

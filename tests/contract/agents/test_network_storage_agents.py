@@ -17,6 +17,7 @@ from tests.contract.agents.standing import Bench
 from tests.processes.agents.disks import disk
 from tests.support.waiting import eventually
 
+from standfast.wire.agent_calls import BLOCKED
 from standfast.wire.paths import paths_under
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")
@@ -120,6 +121,36 @@ def test_file_system_whose_server_is_gone_is_unmounted(bench: Bench) -> None:
         assert (status, f"(process {user.pid})" in text) == (0, True)
     os.close(silent)
     assert bench.agent("netfs", "status", **given)[0] == 7
+
+
+def test_nfs_is_mounted_hard(bench: Bench) -> None:
+    (bench.programs / "mount").write_text(f'#!/bin/sh\necho "$4" >{bench.folder}/options\n')
+    bench.agent("netfs", "start", mountpoint=str(bench.folder / "data"), host="filer", export="/export")
+    assert "hard" in (bench.folder / "options").read_text().split(",")
+
+
+@pytest.mark.long
+def test_stop_ends_as_blocked_while_a_program_waits_for_a_silent_server(bench: Bench) -> None:
+    bench.given_s = 600
+    point = bench.folder / "data"
+    point.mkdir()
+    silent = os.open("/dev/fuse", os.O_RDWR)
+    options = f"fd={silent},rootmode=40000,user_id=0,group_id=0"
+    words = bench.command("mount", "-i", "-t", "fuse", "-o", options, "filer:/export", str(point))
+    subprocess.run(words, pass_fds=[silent], check=True, timeout=60)
+    use = (
+        "import os, signal; signal.signal(signal.SIGTERM, signal.SIG_IGN); "
+        f"os.open({str(point)!r}, os.O_PATH); print('there', flush=True); input()"
+    )
+    with subprocess.Popen(
+        bench.command(sys.executable, "-c", use), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    ) as user:
+        assert user.stdout
+        assert user.stdout.readline() == "there\n"
+        status, text = bench.agent("netfs", "stop", mountpoint=str(point), host="filer", export="/export")
+        user.kill()
+    os.close(silent)
+    assert (status, BLOCKED in text, "filer:/export does not respond" in text) == (150, True, True), text
 
 
 @pytest.mark.parametrize("name", ["nfslock", "nfsrestart"])

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from tests.support.waiting import eventually
 
+from standfast.agents.storage.hung_disk import read_uncached
 from standfast.ids import ServiceName
 from standfast.lab.shared_disk import SharedDisk
 from standfast.linux.block_device import is_in_use
@@ -20,11 +21,12 @@ from standfast.wire.agent_calls import DEADLINE_VARIABLE, NODE_VARIABLE
 pytestmark = [pytest.mark.system, pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount")]
 
 STOP_TIMEOUT_S = 600
+UUTILS = "/usr/lib/cargo/bin/coreutils"  # Ubuntu's; a direct read of its dd can fail at once with EINVAL
 
 
 async def run_fs_agent(node: Node, operation: str, device: str) -> AgentOutcome:
     environment = {
-        "PATH": os.environ["PATH"],
+        "PATH": f"{UUTILS}:{os.environ['PATH']}",
         "OCF_RESOURCE_INSTANCE": "fs:data",
         "OCF_RESKEY_device": device,
         "OCF_RESKEY_mountpoint": str(node.folder / "data"),
@@ -40,6 +42,12 @@ async def run_fs_agent(node: Node, operation: str, device: str) -> AgentOutcome:
         record=f"db.{operation}",
     )
     return await node.agency.run(command, asyncio.get_running_loop().create_future())
+
+
+def test_device_that_refuses_direct_io_is_still_read() -> None:
+    with pytest.raises(OSError, match="Invalid argument"):
+        os.open("/dev/zero", os.O_RDONLY | os.O_DIRECT)
+    read_uncached("/dev/zero")
 
 
 def test_stop_on_a_hung_disk_fails_with_a_remedy_and_succeeds_after_the_repair(tmp_path: Path) -> None:

@@ -65,6 +65,34 @@ def test_service_fails_over_when_its_disk_hangs(lab: Lab) -> None:
     eventually(lambda: is_served_by_peer(lab), within_s=HUNG_DISK_FAILOVER_S_MAX)
 
 
+def test_move_terminates_a_shell_in_the_mount_point(lab: Lab) -> None:
+    point, owner = lab.place.directory / "data", lab.node("vapp1")
+    owner.run(("mkfs.ext4", "-q", "/dev/shared1"), check=True)
+    create_service(lab, f"{point}/rows", "--resource", "fs", "device=/dev/shared1", f"mountpoint={point}")
+    owner.run(("sh", "-c", f"cd {point}; setsid -f sleep 1000 >/dev/null 2>&1"), check=True)
+
+    owner.run(("standfast", "service", "move", "db", "--yes"), timeout_s=30, check=True)
+
+    eventually(lambda: is_served_by_peer(lab))
+
+
+def test_program_that_may_not_be_killed_survives_the_stop_of_its_file_system(lab: Lab) -> None:
+    point, owner = lab.place.directory / "data", lab.node("vapp1")
+    owner.run(("mkfs.ext4", "-q", "/dev/shared1"), check=True)
+    words = (
+        *("standfast", "service", "create", "db", "--wait"),
+        *("--resource", "fs", "device=/dev/shared1", f"mountpoint={point}"),
+        *("--resource", "process", "name=db", f"directory={point}", "kill=no", "shutdown_wait=1"),
+        "command=/usr/bin/env --ignore-signal=TERM sleep 1000",
+    )
+    owner.run(words, check=True)
+
+    moved = owner.run(("standfast", "service", "move", "db", "--yes"), timeout_s=60)
+
+    assert 'still running because of kill="no"' in moved.stdout + moved.stderr
+    assert owner.run(("pgrep", "-fx", "sleep 1000")).returncode == 0
+
+
 def test_move_completes_although_the_process_cannot_be_killed(lab: Lab) -> None:
     create_service(lab, "/dev/shared1")
     peer = lab.node("vapp2")

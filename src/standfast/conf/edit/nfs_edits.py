@@ -17,9 +17,8 @@ from standfast.conf.edit.service_edits import create_service, list_services, req
 from standfast.conf.syntax.document import Document
 
 PORT = "2049"
-# A disk that hangs cannot be unmounted, so its node resets itself. The default timeouts would take 14 minutes for that.
+# A disk that hangs cannot be unmounted, so its node resets itself. Short timeouts limit the pause of the clients.
 _FILE_SYSTEM = {
-    "force_unmount": "1",
     "self_fence": "1",
     "monitor.20.interval": "10s",
     "monitor.timeout": "30s",

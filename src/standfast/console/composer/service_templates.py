@@ -147,7 +147,7 @@ def _create_ip_service(document: Document, typed: FormSubmission, *programs: Res
     """Add a service with a file system if one is given, a virtual IP and `programs`, which start in this order."""
     name, storage = typed.get("name"), typed.select("device", "mountpoint")
     resources = (
-        *([ResourceSpec("fs", {"name": name, **storage, "force_unmount": "1"})] if storage else []),
+        *([ResourceSpec("fs", {"name": name, **storage})] if storage else []),
         ResourceSpec("ip", typed.select("address")),
         *programs,
     )

@@ -168,7 +168,7 @@ def _add_services(document: Document, mirror: Mirror, mount_point: str) -> Docum
     if mount_point:
         device = f"/dev/drbd{mirror.minor}"
         settings = {"name": name, "device": device, "mountpoint": mount_point, "fstype": mirror.fstype}
-        file_system = ResourceSpec("fs", {**settings, "force_unmount": "1"})
+        file_system = ResourceSpec("fs", settings)
         document = create_service(document, f"{name}-fs", {}, [file_system])
         for kind in ("colocate", "after"):
             constraint = ConstraintSpec(f"{name}-fs", kind, (name,), {"role": "primary"})

@@ -78,7 +78,7 @@ def test_service_of_a_mirror_is_extended(file):
     hosts = tuple(MirrorHost(f"n{n}", f"127.0.0.{n}", "/dev/sdb", f"127.0.0.{n}") for n in (1, 2))
     mirror = Mirror(name="m", hosts=hosts, minor=0, port=7788, fstype="ext4", token="0" * 16)
     file.write_text(_add_services(parse("f", file.read_bytes()), mirror, "/srv/m").text)
-    assert file.read_text().count('force_unmount="1"') == 3
+    assert "force_unmount" not in file.read_text()
     options = "--mount /srv/m/ --address 192.0.2.9 --clients a --fsid 0"
     assert "create-nfs m-fs" in run(file, f"service create-nfs files --device /dev/drbd0 {options}")[1]
     status, text = run(file, f"service create-nfs m-fs {options}")
