@@ -27,7 +27,8 @@ pytestmark = [
 ]  # ten servers are set up, started, and started again
 
 PLAIN = """<service name="plain" domain="first">
-<fs name="plain" device="{device}" mountpoint="/run/plain" self_fence="1"><action name="stop" timeout="10s"/></fs>
+<fs name="plain" device="{device}" mountpoint="/run/plain" self_fence="1" force_unmount="0">
+<action name="stop" timeout="10s"/></fs>
 <bind-mount name="shown" source="/run/plain" mountpoint="/run/shown"/>
 <route name="far" destination="192.168.7.0/24" gateway="10.1.4.254"/>
 <process name="nap" command="/bin/sleep 100000" directory="/run/shown"/>

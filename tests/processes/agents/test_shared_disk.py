@@ -15,7 +15,8 @@ pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount"),
 ]
 
-SERVICE = '<service name="{name}" domain="first"><fs name="{name}" device="{device}" mountpoint="/run/{name}"/></service>'
+SERVICE = """<service name="{name}" domain="first">\
+<fs name="{name}" device="{device}" mountpoint="/run/{name}" force_unmount="0"/></service>"""
 
 
 @pytest.fixture(name="made", scope="module")

@@ -21,7 +21,7 @@ def test_process_that_blocks_an_unmount_is_named_on_every_node():
         (node, other), source, point = cluster.nodes, cluster.folder / "source", cluster.folder / "point"
         source.mkdir()
         point.mkdir()
-        mount = f'<bind-mount name="data" source="{source}" mountpoint="{point}"/>'
+        mount = f'<bind-mount name="data" source="{source}" mountpoint="{point}" force_unmount="0"/>'
         cluster.start(cluster.conf(f'<service name="web" autostart="0">{mount}</service>', join_s=120))
         try:
             run(node, f"service enable web --node {node.name}")

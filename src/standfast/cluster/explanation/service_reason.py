@@ -26,6 +26,7 @@ from standfast.services.scheduler.operator_advice import (
     format_cleanup_command,
     format_service_command,
     format_unfreeze_command,
+    is_delayed_by_slow_agent,
     suggest_stop_confirmation,
 )
 from standfast.services.scheduler.scheduler_context import SchedulerContext
@@ -237,7 +238,7 @@ def assess_service_state(
     if record.state is ServiceState.DISABLED and names and not record.is_new:
         return Explanation(
             f"{explain_blocked_start(record, names, context.reachable)}{advise_on_failed_stop(record, state)}",
-            has_blocker=bool(record.delays),
+            has_blocker=is_delayed_by_slow_agent(record),
         )
     order_wait = describe_order_wait(record, state, context)
     wait = (

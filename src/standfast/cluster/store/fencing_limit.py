@@ -34,7 +34,12 @@ from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.state.restart_needed import resolve_definitions
 from standfast.services.state.sorted_records import select_by_prefix, upsert_record
 from standfast.wire.operations import Code, Operation
-from standfast.wire.protocol_versions import CONFIRMED_STOP_SINCE, DEFINITION_SINCE, UNPROVEN_SINCE
+from standfast.wire.protocol_versions import (
+    CONFIRMED_STOP_SINCE,
+    DEFINITION_SINCE,
+    SAFE_DEFAULTS_SINCE,
+    UNPROVEN_SINCE,
+)
 from standfast.wire.reasons import ReasonCode
 
 RECOVERED_AFTER_S = 3_600
@@ -159,7 +164,8 @@ def _find_recovery_s(state: ClusterState, name: ServiceName) -> int | None:
 def _is_redefined(before: ClusterState, state: ClusterState, name: ServiceName) -> bool:
     if before.config is state.config:
         return False
-    if any(text == BLOCKED_STOP for record in list_instances(state, name) for _, text in record.delays):
+    delays = (text for record in list_instances(state, name) for _, text in record.delays)
+    if state.protocol >= SAFE_DEFAULTS_SINCE and BLOCKED_STOP in delays:
         return False  # the edit would get the node fenced, as a surprise
     changes = compare_definitions(before.config, state.config, max(state.protocol, DEFINITION_SINCE))
     return any(

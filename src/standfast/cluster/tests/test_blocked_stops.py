@@ -2,6 +2,7 @@
 
 import pytest
 
+from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.services.stop_retries import STOP_RETRY_MS
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.services.state.record import ServiceState
@@ -77,6 +78,20 @@ def test_stop_that_is_no_longer_blocked_fences_no_node():
     cluster.world.agents.blocked.clear()
     cluster.tell(f"time {STOP_RETRY_MS}", "undrain 3 by=1", "time 1000")
     assert list_fenced_nodes(cluster) == []
+
+
+def describe_service(cluster):
+    daemon = cluster.world.machines[1].daemon
+    status = build_cluster_status(daemon, cluster.state.wall_s, addresses={}, clients=0)
+    return status.services, status.problems
+
+
+@pytest.mark.parametrize("events", [(MONITOR_FAILS,), (MONITOR_FAILS, f"ask -d {WEB} by=1")])
+def test_blocked_stop_without_a_fencing_is_shown_like_any_failed_stop(events):
+    blocked, failed = (ConstrainedCluster(write_service(nodes=(2,))) for _ in range(2))
+    block_stops(blocked, *events)
+    failed.tell(f"stop_fails {WEB} 1,2,3", *events, "time 1000")
+    assert describe_service(blocked) == describe_service(failed)
 
 
 def test_no_node_is_fenced_at_the_cost_of_quorum():

@@ -70,6 +70,11 @@ def explain_failed_service(
     )
 
 
+def is_delayed_by_slow_agent(record: ServiceRecord) -> bool:
+    """Return True if `delays` names a slow agent call. After a failed stop, it only says whether that was blocked."""
+    return bool(record.delays) and record.because.code is not ReasonCode.STOP_FAILED
+
+
 def explain_blocked_start(
     record: ServiceRecord, names: Mapping[NodeId, str], reachable: Collection[NodeId]
 ) -> Reason:
@@ -77,7 +82,7 @@ def explain_blocked_start(
 
     `reachable` lists the nodes that can be queried.
     """
-    if record.delays:
+    if is_delayed_by_slow_agent(record):
         calls = ", ".join(f"{text} on {names.get(n, n)}" for n, text in record.delays)
         return ReasonCode.TEXT(text=f"it may still be running, and waits for a slow agent: {calls}")
     is_left_over = record.state is ServiceState.DISABLED and not record.is_new
