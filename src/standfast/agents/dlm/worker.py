@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, log_line, write_file_atomically
+from standfast.agents.contract import Exit, OperationError, log_line
 from standfast.agents.dlm import lock_daemons
 from standfast.agents.programs import run_program, run_systemctl
 from standfast.agents.storage import gfs2, mounts, shared_volumes
@@ -23,6 +23,7 @@ from standfast.agents.systemd_ordering import UNITS
 from standfast.conf.storage.dlm_model import Dlm
 from standfast.decoding import UnreadableError
 from standfast.linux.dlm import DLM_CONTROLD, LVMLOCKD, is_managed
+from standfast.linux.file_replacement import replace_file
 from standfast.linux.programs import FULL_PATH
 from standfast.linux.waiting import wait_until
 from standfast.this_machine.dlm_state import CLVMD, GFS2, DlmFiles, DlmPlan
@@ -47,7 +48,7 @@ def apply_plan(files: DlmFiles, out: TextIO) -> dict[str, str]:
             )
         worker.run(files.read_plan())
     if files.directory.exists():
-        write_file_atomically(files.error, os.fsencode(next(iter(worker.errors.values()), "")))
+        replace_file(files.error, os.fsencode(next(iter(worker.errors.values()), "")))
     return worker.errors
 
 

@@ -25,6 +25,7 @@ from standfast.agents.network.pointer_drivers import (
     require_target,
 )
 from standfast.decoding import UnreadableError, from_json
+from standfast.linux.file_replacement import replace_file
 from standfast.linux.waiting import wait_until
 from standfast.resources.pointer import parse_targets
 from standfast.wire.agent_calls import MAY_REPAIR_VARIABLE, MEMBERS_VARIABLE, NODE_VARIABLE
@@ -51,7 +52,7 @@ class _Progress(Struct, frozen=True, kw_only=True):
 def _start(env: Mapping[str, str], out: TextIO) -> None:
     unknown = ProviderError("its update was interrupted", "it is retried; see: standfast status")
     progress = _add_error(env, _Progress(), unknown)
-    contract.write_file_atomically(_locate_progress(env), json.encode(progress))
+    _save_progress(env, progress)
     _save_and_report(env, out, _point_here(env, progress))
 
 
@@ -149,13 +150,19 @@ def _save_and_report(env: Mapping[str, str], out: TextIO, progress: _Progress) -
     delay_s = min(max(FIRST_DELAY_S, 2 * progress.delay_s), get_number(env, "interval"))
     saved = replace(progress, inputs=_digest_inputs(env), delay_s=delay_s, due_s=time.monotonic() + delay_s)
     with suppress(OSError):  # a full disk must not fail the service
-        contract.write_file_atomically(_locate_progress(env), json.encode(saved))
+        _save_progress(env, saved)
     contract.report_state(out, progress.state)
 
 
 def _digest_inputs(env: Mapping[str, str]) -> str:
     values = sorted(pair for pair in contract.parameters(env).items() if "_meta_" not in pair[0])
     return hashlib.sha256(ascii((values, env.get(MEMBERS_VARIABLE))).encode()).hexdigest()
+
+
+def _save_progress(env: Mapping[str, str], progress: _Progress) -> None:
+    """Write the progress to a private file, because it can quote the provider's program. Raises OSError."""
+    _locate_progress(env).parent.mkdir(parents=True, exist_ok=True)
+    replace_file(_locate_progress(env), json.encode(progress))
 
 
 def _locate_progress(env: Mapping[str, str]) -> Path:

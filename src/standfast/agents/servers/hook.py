@@ -17,6 +17,7 @@ from standfast.agents import contract
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.servers.server_process import require_user
 from standfast.decoding import collapse_to_line
+from standfast.linux.file_replacement import replace_file
 from standfast.linux.programs import ChildHook, Command, start_process_group
 
 DEADLINE_S = 5
@@ -35,7 +36,8 @@ def _locate_marker(env: Mapping[str, str]) -> Path:
 def _start(env: Mapping[str, str], out: TextIO) -> None:
     contract.require_parameter(env, "name", "pgbouncer")
     if not _locate_marker(env).exists():
-        contract.write_file_atomically(_locate_marker(env), b"")
+        _locate_marker(env).parent.mkdir(parents=True, exist_ok=True)
+        replace_file(_locate_marker(env), b"")  # private, because it will quote the command's output
         if failure := _run_after_start(env):
             contract.warn(out, failure)
 

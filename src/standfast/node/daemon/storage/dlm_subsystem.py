@@ -171,7 +171,7 @@ class DlmSubsystem:
             self._files.directory.mkdir(exist_ok=True)
             replace_file(self._files.plan, json.encode(plan), mode=0o644)
             error = await self._run_worker(plan)
-            replace_file(self._files.error, error.encode(), mode=0o644)
+            replace_file(self._files.error, error.encode())
         except OSError as failure:
             error = f"{failure.filename or 'the storage worker'}: {failure.strerror}"
         if error and error != self._error:

@@ -17,6 +17,7 @@ from standfast.conf.model import Cluster
 from standfast.conf.storage import iscsi
 from standfast.conf.syntax.parse import parse_without_services
 from standfast.linux.block_device import DiskError, inspect_device
+from standfast.linux.file_replacement import replace_file
 from standfast.linux.iscsi_sessions import find_session, list_session_disks, read_import_state
 from standfast.node.agents.executor import AgentCommand, AgentExecutor
 from standfast.node.agents.output import extract_last_line
@@ -118,7 +119,7 @@ class IscsiImporter(Subsystem):
 
     def _report_result(self, name: str, failure: WarningFields, *, is_wanted: bool) -> None:
         with suppress(OSError):
-            _locate_failure_file(self._runtime.setup.paths.prefix, name).write_bytes(json.encode(failure))
+            replace_file(_locate_failure_file(self._runtime.setup.paths.prefix, name), json.encode(failure))
         if failure.problem:
             self._runtime.record_event("iscsi.failed", f"{name}: {failure.text}")
         else:
