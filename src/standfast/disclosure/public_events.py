@@ -22,7 +22,15 @@ _EVENTS_WITH_PUBLIC_TEXT = frozenset(
     {
         *("cluster.halting", "cluster.stays", "cluster.to-halt", "config.activated", "node.synced"),
         *("member.lost", ledger.MISSED, "quorum.awaited", "quorum.lost", "quorum.regained"),
-        *("link.down", "link.up", "links.lost", "clock.differs", "lock.killed", "lock.lost"),
+        *(
+            "link.down",
+            "link.up",
+            "links.lost",
+            "clock.differs",
+            "duplicate.stopped",
+            "lock.killed",
+            "lock.lost",
+        ),
         *(ledger.DAEMON_STARTED, ledger.WOKE, "daemon.stalled", "watchdog.expiring"),
         *("fence.awaited", "fence.began", "fence.done", "fence.learned", "fence.ready", "fence.victim"),
         *("operator.asked", ledger.CALL_RECEIVED),
@@ -92,7 +100,7 @@ def _has_public_text(line: LedgerLine) -> bool:
 
 def _make_service_event_public(line: LedgerLine, public: LedgerLine) -> LedgerLine:
     """Rebuild the text of a service's event from its reason, with the result of a failed call in place of its output."""
-    substitute = WITHHELD
+    substitute = line.result or WITHHELD
     reason = make_reason_public(decode_reason(line.reason), substitute)
     location, rest = split_service_text(line.text)
     text = str(reason) if line.reason else rest and WITHHELD

@@ -73,7 +73,7 @@ _DECLARATIONS: Mapping[type[Struct], str] = {
     health.Remedy: "operation targets node",
     health.WarningFields: "peers storage_kind storage_name",
     ledger.Cause: "kind subject",
-    ledger.LedgerLine: "id event subject node request told_by wait source outcome operation target",
+    ledger.LedgerLine: "id event subject node request told_by wait source outcome operation target result",
     ledger.RejectedNode: "node",
     ledger.Requester: "user origin",
     locks.ClusterEvent: "event subject",

@@ -1,17 +1,27 @@
-"""Reads the local event log (ledger) directly from its files, so that history commands work without a daemon."""
+"""Reads the local event log (ledger) directly from its files, so that history commands work without a daemon.
 
+Only root may open these files. Other users read them through the daemon, which withholds what they may not see.
+"""
+
+import errno
 import os
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 
+from standfast.errors import UnreachableError
 from standfast.ledger.last_states import find_last_states
 from standfast.ledger.late_fence_results import apply_late_fence_results
 from standfast.ledger.operator_calls import merge_operator_calls
 from standfast.ledger.probed_losses import correct_probed_losses
+from standfast.linux.control_client import send_daemon_request
+from standfast.operations.daemon_client import describe_unexpected_response
 from standfast.wire import ledger
+from standfast.wire.control.event_log import EventLogLines, GetEventLog
 from standfast.wire.paths import paths_under
 
 _BEFORE_MS = 31 * ledger.DAY_MS  # look-back period for finding causes
+_ANSWER_S_MAX = 5.0  # longest wait for the daemon
 _FILE_BYTES_MAX = 2 * ledger.PART_BYTES_MAX  # read limit per file; valid files are smaller
 
 
@@ -27,7 +37,7 @@ def read_ledger(
     found: list[ledger.LedgerLine] = []
     for day, number in ledger.select_log_files(_list_file_names(directory), since_ms, until_ms):
         found.extend(
-            ledger.read_lines(_read_bytes_or_empty(directory / ledger.make_log_file_name(day, number)))
+            ledger.read_lines(_read_events_or_empty(environ_prefix, ledger.make_log_file_name(day, number)))
         )
     lines = ledger.merge_log_lines(line for line in found if since_ms <= line.at_ms <= until_ms)
     return apply_late_fence_results(correct_probed_losses(merge_operator_calls(lines))), read_gap_file(
@@ -55,7 +65,7 @@ def read_with_initial_states(
             for part in ledger.select_log_files(_list_file_names(directory), 0, from_ms)
         ),
     ):
-        states = find_last_states(states, _read_bytes_or_empty(directory / name), from_ms)
+        states = find_last_states(states, _read_events_or_empty(environ_prefix, name), from_ms)
     lines, gap = read_ledger(environ_prefix, from_ms, until_ms)
     return [*states, *lines], gap
 
@@ -64,7 +74,9 @@ def find_ledger_start_ms(environ_prefix: str) -> int | None:
     """Return when the ledger begins, None where it is empty."""
     directory = Path(paths_under(environ_prefix).ledger)
     for part in ledger.select_log_files(_list_file_names(directory)):
-        if lines := ledger.read_lines(_read_bytes_or_empty(directory / ledger.make_log_file_name(*part))):
+        if lines := ledger.read_lines(
+            _read_events_or_empty(environ_prefix, ledger.make_log_file_name(*part))
+        ):
             return min(line.at_ms for line in lines)
     return None
 
@@ -104,7 +116,9 @@ def list_ledger_warnings(environ_prefix: str, since_ms: int, until_ms: int) -> t
     for day, number in ledger.select_log_files(names, since_ms, until_ms):
         path = directory / ledger.make_log_file_name(day, number)
         try:
-            data = _read_bounded(path)
+            data = _read_events(environ_prefix, path.name)
+        except UnreachableError as error:
+            return (f"cannot read the event log: {error.brief or error}; run the command as root",)
         except OSError as error:
             found.append(f"{path}: {error.strerror}; its events are omitted")
             continue
@@ -134,11 +148,28 @@ def _list_file_names(directory: Path) -> list[str]:
         return []
 
 
-def _read_bytes_or_empty(path: Path) -> bytes:
+def _read_events_or_empty(environ_prefix: str, name: str) -> bytes:
     try:
-        return _read_bounded(path)
-    except OSError:
+        return _read_events(environ_prefix, name)
+    except (OSError, UnreachableError):
         return b""
+
+
+def _read_events(environ_prefix: str, name: str) -> bytes:
+    """Return the lines of an event log file that this user may see. Raises OSError and UnreachableError."""
+    paths = paths_under(environ_prefix)
+    with suppress(PermissionError):
+        return _read_bounded(Path(paths.ledger, name))
+    texts = []
+    offset: int | None = 0
+    while offset is not None:
+        call = GetEventLog(name, offset)
+        answer = send_daemon_request(call, socket_path=paths.control_socket, timeout_s=_ANSWER_S_MAX)
+        if not isinstance(answer, EventLogLines):
+            raise PermissionError(errno.EACCES, describe_unexpected_response(answer))
+        texts.append(answer.text)
+        offset = answer.next_offset
+    return "".join(texts).encode()
 
 
 def _read_bounded(path: Path) -> bytes:

@@ -173,6 +173,7 @@ class LedgerLine(Struct, frozen=True, kw_only=True, omit_defaults=True):
     target: str = ""  # the node to which a request sends a service
     version: int = 0  # of the cluster.conf that was activated
     previous_version: int = 0  # of the one that it replaced
+    result: str = ""  # of the failed agent call that `words` or `reason` quotes, without its output
     has_fields: bool = False  # an empty field is really empty, so the text is never parsed
 
 

@@ -345,9 +345,9 @@ def _add_service_details(
         else new.agent_failure
     )
     quoted = (line.words,) if line.words else extract_stop_reason(new.because).arguments.values()
-    return (
-        replace(line, detail=extract_agent_message(failure)) if failure and failure.text in quoted else line
-    )
+    if failure is None or failure.text not in quoted:
+        return line
+    return replace(line, detail=extract_agent_message(failure), result=failure.public_text)
 
 
 def _add_report(line: LedgerLine, new: ServiceRecord, applied: AppliedEntry) -> LedgerLine:

@@ -71,7 +71,7 @@ def test_event_loses_every_text_that_may_quote_a_program(event: str) -> None:
 def test_failure_keeps_its_place_its_reason_and_its_result() -> None:
     reason = ReasonCode.START_FAILED(text=CANARY)
     line = replace(LINE, event="service.failed", text=f"on vapp1: {reason}", reason=encode_reason(reason))
-    assert make_event_public(line).text == f"on vapp1: start failed: {WITHHELD}"
+    assert make_event_public(replace(line, result="exit 3")).text == "on vapp1: start failed: exit 3"
 
 
 def test_subscribers_get_no_output() -> None:

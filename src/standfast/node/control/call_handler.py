@@ -26,6 +26,7 @@ from standfast.node.control.call_policy import CALL_POLICIES
 from standfast.node.control.config_handler import ConfigHandler
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.control.defect_answers import compute_answer
+from standfast.node.control.event_log_handler import EventLogHandler
 from standfast.node.control.fence_handler import FenceHandler
 from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.handler_context import DaemonContext, HandlerContext
@@ -57,6 +58,7 @@ from standfast.wire.control.config import (
     UpdateConfig,
 )
 from standfast.wire.control.daemon import GetDaemon, RestartDaemon, SetDebug
+from standfast.wire.control.event_log import GetEventLog
 from standfast.wire.control.fencing import CheckFencing, ConfirmFenced, FenceNode, GetFencing
 from standfast.wire.control.forecast import GetForecast
 from standfast.wire.control.maintenance import ChangeMaintenance, ChangeNodeMaintenance
@@ -111,6 +113,7 @@ class CallHandler:
         rollout: RolloutHandler,
         peers: PeerQuestionHandler,
         readiness: ReadinessHandler,
+        event_log: EventLogHandler,
         record_alert_heartbeat: Callable[[], None],
     ) -> None:
         self._nodeid = nodeid
@@ -125,6 +128,7 @@ class CallHandler:
         self._rollout = rollout
         self._peers = peers
         self._readiness = readiness
+        self._event_log = event_log
         self.requests = PendingRequests(nodeid, incarnation, dispatch)
         self.status_watch = StatusLongPollHandler(
             self.build_status, lambda: find_view_change_start_ms(get_participant())
@@ -168,6 +172,8 @@ class CallHandler:
                 self._monitoring.handle_call(call, self._daemon.build_doctor_report().engine, reply)
             case control.GetHistory(last=last):
                 reply(control.History(self._history.list_last(last)))
+            case GetEventLog():
+                self._event_log.handle_call(call, reply)
             case _ if isinstance(call, _ServiceCall):
                 self._route_service_call(call, reply)
             case GetConfig():

@@ -30,6 +30,7 @@ from standfast.wire.acknowledgements import (
 from standfast.wire.bans import Ban, list_bans
 from standfast.wire.control import config, daemon, fencing, locks, rollout
 from standfast.wire.control import protocol as control
+from standfast.wire.control.event_log import GetEventLog
 from standfast.wire.control.forecast import GetForecast
 from standfast.wire.control.full_stop import CancelFullStop
 from standfast.wire.control.maintenance import ChangeMaintenance, ChangeNodeMaintenance, MaintenanceAction
@@ -311,6 +312,7 @@ CALL_POLICIES: Mapping[type, CallPolicy] = {
     control.GetStatus: CallPolicy(_READ, None),
     control.AwaitStatus: CallPolicy(_READ, None),
     control.GetHistory: CallPolicy(_READ, None),
+    GetEventLog: CallPolicy(_READ, None),
     daemon.GetDaemon: CallPolicy(_READ, None),
     fencing.GetFencing: CallPolicy(_READ, None),
     locks.GetLocks: CallPolicy(_READ, None),

@@ -27,6 +27,7 @@ from standfast.node.control.call_handler import CallHandler
 from standfast.node.control.config_archive import ConfigArchiveReader
 from standfast.node.control.config_handler import ConfigHandler
 from standfast.node.control.control_socket import ControlServer
+from standfast.node.control.event_log_handler import EventLogHandler
 from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.log_responder import LogResponder
 from standfast.node.control.membership_handler import can_leave_gracefully
@@ -219,6 +220,7 @@ class Daemon:
                 is_solo=setup.engine == "solo",
             ),
             fencing=self._fencing.handler,
+            event_log=EventLogHandler(setup.paths.ledger, tasks),
             record_alert_heartbeat=self._alert_service.record_heartbeat,
             forecaster=Forecaster(runtime.get_participant, tasks),
             support=SupportSubsystem(runtime).handler,

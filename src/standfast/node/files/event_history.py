@@ -11,6 +11,7 @@ from msgspec import json
 from msgspec.structs import replace
 
 from standfast.decoding import UnreadableError, collapse_to_line, from_json
+from standfast.linux.file_replacement import open_for_appending, replace_file
 from standfast.linux.files import read_file_tail
 from standfast.node.files.log_queue import FILE_QUEUE
 from standfast.wire.control.protocol import HistoryLine
@@ -115,10 +116,10 @@ class NodeHistory:
             self._is_failing = False
 
     def _write(self, data: bytes) -> None:
-        with self._path.open("ab") as file:
+        with open_for_appending(self._path) as file:
             if file.tell() > FILE_BYTES_MAX:
                 self._path.replace(self._path.with_name(f"{self._path.name}.1"))
-                self._path.write_bytes(data)
+                replace_file(self._path, data)
             else:
                 file.write(data)
 

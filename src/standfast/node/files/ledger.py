@@ -11,7 +11,7 @@ from msgspec import json
 
 from standfast.ledger.last_states import find_last_states
 from standfast.ledger.repeated_failures import fold_repeated_failures
-from standfast.linux.file_replacement import remove_file, replace_file
+from standfast.linux.file_replacement import open_for_appending, remove_file, replace_file
 from standfast.linux.files import read_file
 from standfast.node.files.log_queue import FILE_QUEUE
 from standfast.wire.ledger import (
@@ -30,7 +30,8 @@ from standfast.wire.ledger import (
 )
 
 LEDGER_BYTES_MAX = 50 * 1024 * 1024  # total size limit; crash loops are folded, then the oldest files removed
-_MODE = 0o755  # world-readable, since `standfast report --events` shows the same to any local user
+# Of the directory. The events are private, and other users read them through the daemon.
+_MODE = 0o755
 
 logger = logging.getLogger(__name__)
 
@@ -81,9 +82,7 @@ class EventLogFiles:
                     if texts.issuperset(found):
                         remove_file(path)
                     elif not texts.isdisjoint(found):
-                        replace_file(
-                            path, b"".join(text for text in found if text not in texts), mode=0o644, sync=True
-                        )
+                        replace_file(path, b"".join(text for text in found if text not in texts), sync=True)
 
     def read(self, since_ms: int, until_ms: int) -> list[LedgerLine]:
         """Return the lines from `since_ms` to `until_ms`, oldest first."""
@@ -153,7 +152,7 @@ class EventLogFiles:
             number = max((n for d, n in select_log_files(self._list_file_names()) if d == day), default=1)
             self._prune_old_files()
         path = self._directory / make_log_file_name(day, number)
-        with path.open("ab") as file:
+        with open_for_appending(path) as file:
             offset = file.tell()
             file.write(b"\n" + data if offset and self._is_torn else data)
         self._is_torn = False
@@ -200,7 +199,7 @@ class EventLogFiles:
         with suppress(OSError):  # on a full disk, old files are removed instead
             data = read_file(path)
             if (folded := fold_repeated_failures(data)) != data:
-                replace_file(path, folded, mode=0o644, sync=True)
+                replace_file(path, folded, sync=True)
                 return len(data) - len(folded)
         return 0
 
@@ -215,7 +214,7 @@ class EventLogFiles:
             kept = find_last_states(
                 before, read_file(self._directory / make_log_file_name(day, number)), (day + 1) * DAY_MS
             )
-            replace_file(path, b"".join(encode_line(line) for line in kept), mode=0o644, sync=True)
+            replace_file(path, b"".join(encode_line(line) for line in kept), sync=True)
 
     def _list_file_names(self) -> Iterable[str]:
         try:

@@ -2,11 +2,13 @@
 
 import os
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 from msgspec import Struct
 
 from standfast.checksums import compute_checksum
+from standfast.wire.ledger import PART_SUFFIX, STATES_FILE
 from standfast.wire.paths import AGENT_OUTPUT, RUNNING_TREES, paths_under
 
 OUTPUT_MODE = 0o1755
@@ -173,6 +175,15 @@ def create_node_directories(paths: NodePaths) -> None:
     for directory in (paths.agents, paths.lock_holders, paths.running_trees):
         directory.mkdir(mode=0o700, exist_ok=True)
     prepare_output_directory(paths.output)
+    _restrict_event_files(paths)
+
+
+def _restrict_event_files(paths: NodePaths) -> None:
+    """Make the files private that quote commands and programs. Release 0.4.0 has left them readable for all."""
+    files = (paths.history, paths.history.with_name(f"{paths.history.name}.1"), paths.fencings)
+    for file in (*files, paths.ledger / STATES_FILE, *paths.ledger.glob(f"*{PART_SUFFIX}")):
+        with suppress(OSError):  # it is missing, or the disk is read-only
+            file.chmod(0o600)
 
 
 def prepare_output_directory(directory: Path) -> None:

@@ -1,7 +1,7 @@
 """The control socket protocol: one JSON object per line, with the version field `v` first.
 
 A client sends one request and reads lines up to the first response that is not `Progress`. Any local user may
-read the status; other requests require root or the group `standfast`.
+read the status, without its private texts (see the package `disclosure`); other requests require root or a group.
 """
 
 from enum import StrEnum
@@ -15,6 +15,7 @@ from standfast.wire.attributes import AttributeCall, CommandOutput, NodeAttribut
 from standfast.wire.control.capacity import CapacityUsage
 from standfast.wire.control.config import ConfigAnswer, ConfigCall, GetConfig
 from standfast.wire.control.daemon import DaemonCall, DaemonReport
+from standfast.wire.control.event_log import EventLogLines, GetEventLog
 from standfast.wire.control.fencing import FenceAnswer, FenceCall
 from standfast.wire.control.forecast import Forecasts, GetForecast
 from standfast.wire.control.full_stop import CancelFullStop, FullStop
@@ -201,6 +202,7 @@ OperatorCall = (
     | GetConfig
     | AcknowledgeFencing
     | GetHistory
+    | GetEventLog
     | GetAlternativeNodes
     | LeaveCluster
     | SetExpectedVotes
@@ -524,6 +526,7 @@ Answer = (
     | ConfigAnswer
     | Acknowledged
     | History
+    | EventLogLines
     | AlternativeNodes
     | ClusterSupportData
     | Objections

@@ -20,6 +20,7 @@ from standfast.node.agents.forkserver import ForkServer
 from standfast.node.agents.installed_agents import AgentProgram
 from standfast.node.control.call_handler import CallHandler
 from standfast.node.control.config_handler import ConfigHandler
+from standfast.node.control.event_log_handler import EventLogHandler
 from standfast.node.control.fence_handler import FenceHandler
 from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.handler_context import DaemonContext
@@ -131,6 +132,7 @@ def end(folder: Path, stop_status: int) -> tuple[ExitReason, bool, list[Answer],
                 fencing=cast(FenceHandler, None),  # nor for fencing,
                 forecaster=cast(Forecaster, None),
                 support=cast(SupportHandler, None),  # nor for somebody outside
+                event_log=cast(EventLogHandler, None),
                 rollout=cast(RolloutHandler, None),
                 peers=cast(PeerQuestionHandler, None),
                 readiness=cast(PeerQuestionHandler, None),
