@@ -170,7 +170,7 @@ class ReadinessSubsystem(Subsystem):
 
     async def answer_question(self, question: ReadinessQuestion) -> ReadinessAnswer:
         """Run a requested check. Changed results enter the log before the answer does."""
-        if (state := self._get_state()) is None:
+        if self._get_state() is None:
             return ReadinessAnswer(silent_nodes=(self._me.name,))
         if isinstance(question, CheckProposedServices) and question.checks:
             return ReadinessAnswer(
