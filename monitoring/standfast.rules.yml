@@ -83,9 +83,15 @@ groups:
           description: "Find the cause: standfast why {{ $labels.service }}. Make sure that all its resources are stopped, then run: standfast service disable {{ $labels.service }}, and standfast service enable {{ $labels.service }}."
 
       - alert: StandfastServiceDown
+        # An operator may stop a frozen service by hand. It then keeps its owner.
         expr: >-
           max by (cluster, service) (standfast_service_started) == 0
           unless on (cluster, service) standfast_service_state{state=~"disabled|failed|migrating"}
+          unless on (cluster, service) (
+            standfast_service_frozen == 1
+            and on (cluster, service) standfast_service_state{state="stopped"}
+            and on (cluster, service) (standfast_service_owner or standfast_clone_copies_wanted)
+          )
         for: 2m
         labels: {severity: critical}
         annotations:

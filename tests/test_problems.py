@@ -1,6 +1,7 @@
 """The conditions and problems that a node reports, in a cluster of real state machines."""
 
 import re
+from io import StringIO
 from types import SimpleNamespace
 
 import pytest
@@ -11,6 +12,8 @@ from standfast.alerting.alerts import update_alerts
 from standfast.alerting.node_problems import find_unproven_fencing
 from standfast.alerting.service_summary import count_running_services, summarize_services
 from standfast.alerting.status_problems import assess_status
+from standfast.cli.rhcs import clustat
+from standfast.cli.services import status as status_command
 from standfast.cli.services.status_summary import render_summary
 from standfast.cli.services.status_verdict import SummaryStyle
 from standfast.cli.services.wait import assess_progress
@@ -18,7 +21,8 @@ from standfast.cluster.explanation.fence_status import build_fence_report
 from standfast.cluster.explanation.service_reason import explain_failed_request
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.forecast.move_plan import forecast_moves
-from standfast.cluster.state import DrainRequest
+from standfast.cluster.participant_events import RequestSubmitted
+from standfast.cluster.state import DrainRequest, NodeMaintenanceRequest
 from standfast.cluster.tests.test_clones import Scene, make_clone, make_service
 from standfast.cluster.tests.test_requires_quorum import VIP, UnfencedCluster
 from standfast.fencing.device_checks import CheckReport
@@ -26,7 +30,7 @@ from standfast.fencing.device_failures import DeviceFailure
 from standfast.node.control.local_status import add_local_node_notes
 from standfast.wire.bans import Ban, build_ban_write
 from standfast.wire.control.fencing import FencePath, PathReport, Proof
-from standfast.wire.control.protocol import Status
+from standfast.wire.control.protocol import Status, encode_answer
 from standfast.wire.control.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 from standfast.wire.health import Severity, WarningFields
 from standfast.wire.legacy.warnings import decode_worry_subjects
@@ -311,9 +315,54 @@ def test_freeze_is_planned():
     assert (problem.planned, problem.severity) == (True, Severity.HINT)
 
 
-def test_summary_says_that_a_frozen_service_is_not_monitored():
+def begin_node_maintenance():
+    scene = play()
+    request = NodeMaintenanceRequest(id="on", asked_by=1, nodeid=3, is_on=True)
+    scene.world.open_requests[request.id] = 1
+    scene.world.feed(scene.world.machines[1], RequestSubmitted(request))
+    scene.run("settle")
+    return scene
+
+
+@pytest.mark.parametrize(
+    ("begin", "kind"),
+    [
+        (lambda: play(*CASES["frozen"][0]), "service-frozen"),
+        (lambda: play(*CASES["maintenance"][0]), "maintenance"),
+        (begin_node_maintenance, "node-maintenance"),
+    ],
+)
+def test_forgotten_freeze_or_maintenance_raises_an_alert(begin, kind):
+    scene = begin()
+
+    def list_alarms(hours):
+        time_s = scene.state.wall_s + hours * 3600
+        status = build_cluster_status(scene.world.machines[1].daemon, time_s, addresses={}, clients=0)
+        return [
+            problem.kind
+            for problem in status.problems
+            if not problem.planned and problem.severity is Severity.DANGER
+        ]
+
+    assert (list_alarms(3), list_alarms(5)) == ([], [kind])
+
+
+def test_only_rhcs_output_says_started_while_the_node_is_lost():
+    status = get_status(play("dies 3"))
+
+    def read_state(main):
+        out = StringIO()
+        main(["--json"], lambda _local: encode_answer(status), out, out, clustat.DisplayEnvironment())
+        return next(
+            row["state"] for row in json.decode(out.getvalue())["services"] if row["name"] == "service:db"
+        )
+
+    assert (read_state(status_command.main), read_state(clustat.main)) == ("waiting", "started")
+
+
+def test_summary_says_that_a_frozen_service_is_not_recovered():
     summary = render_summary(get_status(play(*CASES["frozen"][0])), SummaryStyle())
-    assert re.search(r"^\w+ +running +node\d +frozen \(not monitored\)$", summary, re.MULTILINE)
+    assert re.search(r"^\w+ +running +node\d +frozen \(not recovered\)$", summary, re.MULTILINE)
 
 
 def test_summary_shows_each_service_once_without_internal_names():

@@ -1,9 +1,10 @@
 """Two nodes on corosync, on which an operator starts and stops resources by hand."""
 
 from collections.abc import Iterator, Sequence
+from itertools import combinations
 
 import pytest
-from tests.corosync.machines import Machine, machines, short_folder, start_all
+from tests.corosync.machines import SCRIPT, Machine, add_service, machines, owner_of, short_folder, start_all
 from tests.support.daemon_calls import history_at, status_at
 from tests.support.waiting import eventually
 
@@ -168,3 +169,46 @@ def test_nothing_is_stopped_while_an_operator_is_in_charge(
     standby.must("ip", "address", "delete", f"{ADDRESS}/24", "dev", "eth0")
     owner.must("standfast", *end.split())
     owner.must("standfast", "service", "check", "web")
+
+
+def test_frozen_service_is_checked_but_not_recovered(nodes: Sequence[Machine]) -> None:
+    owner, standby = nodes
+    owner.must("standfast", "service", "freeze", "web")
+
+    owner.must("/etc/init.d/web", "stop")
+
+    eventually(lambda: get_row(standby, "web").condition == "stopped")
+    waited = standby.run("standfast", "wait", "--timeout", "0")
+    assert (waited.returncode, 'script "web"' in waited.stderr) == (1, True)
+    assert ": planned outage" in standby.must("standfast", "status", "--summary")
+    assert has_no_alarm(standby)
+    assert list_web_resources(owner) == ["sleep 8765", ADDRESS]
+    owner.must("/etc/init.d/web", "start")
+    eventually(lambda: get_row(standby, "web").condition == "running")
+    owner.must("standfast", "service", "unfreeze", "web")
+    assert get_row(standby, "web").restarts == 0
+
+
+@pytest.mark.long
+def test_stop_after_a_loss_of_quorum_is_shown_when_quorum_returns() -> None:
+    with short_folder() as folder, machines(folder, 3) as trio:
+        add_service(trio)
+        for node in trio:
+            node.edit("<clusternodes>", '<fence_daemon post_fail_delay="60"/><clusternodes>')
+            (node.root / "etc/init.d/web").write_text(
+                SCRIPT.replace("sleep 4;", "touch /run/stopping; sleep 50;")
+            )
+        start_all(trio)
+        owner = eventually(lambda: next((node for node in trio if node.name == owner_of(trio[0])), None))
+        other = next(node for node in trio if node is not owner)
+        for first, second in combinations(trio, 2):
+            owner.lab.cut(first.name, second.name)
+        eventually(lambda: owner.run("test", "-e", "/run/stopping").returncode == 0)
+
+        owner.lab.heal()
+
+        eventually(lambda: get_row(other, "web").condition == "stopping")
+        assert ": down" in other.must("standfast", "status", "--summary")
+        assert other.run("standfast", "wait", "--timeout", "0", "web").returncode == 1
+        eventually(lambda: get_row(other, "web").condition == "running", within_s=90)
+        eventually(lambda: has_no_alarm(other))

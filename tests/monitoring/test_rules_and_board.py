@@ -85,6 +85,7 @@ FAULTS = {
     "a device fails": ({f'standfast_fence_device_ok{{{NODE},device="pdu"}}': "0"}, 1, 5, ["FenceDeviceFails"]),
     "a service has failed": (state("failed"), 2, 0, ["ServiceFailed"]),
     "a service is stopped": (state("stopped"), 2, 2, ["ServiceDown"]),
+    "a frozen service is stopped": ({**state("stopped"), f"standfast_service_frozen{{{WEB}}}": "1"}, 2, 2, []),
     "a service is disabled": (state("disabled"), 2, 2, ["ServiceDisabled"]),
     "a service is disabled for long": (state("disabled"), 2, 70, []),
     "a copy is missing": ({f"standfast_clone_copies{{{WEB}}}": "1"}, 2, 5, ["CloneDegraded"]),

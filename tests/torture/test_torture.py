@@ -32,8 +32,11 @@ def test_round_passes_and_a_wrong_statement_and_a_second_server_are_detected(see
         assert counts["launch"] > launches
 
         server = f"version-{trial.expected.acknowledged}"
-        # A frozen service is not monitored, so the cluster goes on saying that its dead server runs.
-        assert trial.nodes.run_command(trial.names[0], "clusvcadm", "-Z", "version").returncode == 0
+        # Nothing is monitored in maintenance mode, so the cluster goes on saying that the dead server runs.
+        assert (
+            trial.nodes.run_command(trial.names[0], "standfast", "cluster", "maintenance", "on").returncode
+            == 0
+        )
         inject_fault(trial, server, "crash")
         trial.watch(WAIT_S_MAX, until=lambda: server not in trial.list_running())
         with pytest.raises(Violation, match=r"wrong statement: .*status --json says instances: .*'version'"):

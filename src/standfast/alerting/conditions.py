@@ -80,6 +80,11 @@ def is_caused_by(row: ServiceStatus, kind: CauseKind) -> bool:
     return row.cause is not None and row.cause.kind == kind
 
 
+def is_interrupted(row: ServiceStatus) -> bool:
+    """Return True if a row is recorded as started, but its node reports that it does not run."""
+    return is_caused_by(row, CauseKind.UNORDERED_STOP) or is_caused_by(row, CauseKind.FROZEN)
+
+
 def _find_node_condition(node: NodeStatus, in_maintenance: set[str]) -> NodeCondition:
     if node.fencing is not None:
         is_suspended = node.fencing.phase == FencingPhase.SUSPENDED
@@ -110,6 +115,10 @@ def _assess_row(row: ServiceStatus, lost: frozenset[str], *, is_managed: bool) -
         text = f"{node} is lost" if row.requires == "quorum" else f"{node} must be fenced first"
         cause = Cause(kind=CauseKind.FENCING.value, text=text, node=node)
         return replace(row, condition=ServiceCondition.WAITING.value, cause=cause, planned=False)
+    if is_caused_by(row, CauseKind.UNORDERED_STOP):
+        return replace(row, condition=ServiceCondition.STOPPING.value, planned=False)
+    if is_caused_by(row, CauseKind.FROZEN):  # the operator may have stopped it
+        return replace(row, condition=ServiceCondition.STOPPED.value, planned=True)
     if is_caused_by(row, CauseKind.UNCHECKED):
         return replace(row, condition=ServiceCondition.UNKNOWN.value)
     if (is_caused_by(row, CauseKind.IMPAIRMENT) or is_caused_by(row, CauseKind.ADDRESS)) and not row.idle:
@@ -155,9 +164,12 @@ def _mark_as_queued(row: ServiceStatus) -> ServiceStatus:
 def _assess_clone(
     clone: CloneStatus, instances: Sequence[ServiceStatus], lost: frozenset[str]
 ) -> CloneStatus:
-    if not lost.isdisjoint((*clone.copies, *clone.primaries)):
-        copies = tuple(node for node in clone.copies if node not in lost)
-        primaries = tuple(node for node in clone.primaries if node not in lost)
+    interrupted = [row for row in instances if is_interrupted(row)]
+    if interrupted or not lost.isdisjoint((*clone.copies, *clone.primaries)):
+        without_copy = lost.union(row.owner or "" for row in interrupted if row.is_copy)
+        without_role = lost.union(row.owner or "" for row in interrupted)
+        copies = tuple(node for node in clone.copies if node not in without_copy)
+        primaries = tuple(node for node in clone.primaries if node not in without_role)
         has_roles = not all(row.is_copy for row in instances)
         because = describe_running_copies(
             copies, clone.copies_wanted + clone.copies_offline, primaries if has_roles else None

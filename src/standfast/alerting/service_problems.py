@@ -133,9 +133,13 @@ def find_service_problems(status: Status) -> ServiceProblems:
 
 
 def needs_attention(row: ServiceStatus) -> bool:
-    """Return True if an instance has a problem that no operator intends, or if it is unknown whether it runs."""
+    """Return True if an instance has a problem that no operator intends, or if it is unknown whether it runs.
+
+    Nobody can tell whether an operator intends the failure of a frozen service, so that counts too.
+    """
     problem = _assess_row(row, row)
-    return row.condition == ServiceCondition.UNKNOWN or (problem is not None and not problem.planned)
+    is_uncertain = row.condition == ServiceCondition.UNKNOWN or is_caused_by(row, CauseKind.FROZEN)
+    return is_uncertain or (problem is not None and not problem.planned)
 
 
 def build_unstable_service_problem(service: str, failures: int, cause: Cause, text: str) -> Problem:
@@ -214,6 +218,13 @@ def _assess_row(row: ServiceStatus, service: ServiceStatus) -> Problem | None:
             found = _build_problem(row, ProblemKind.SERVICE_RECOVERING, f"is {state}", state)
             found = replace(found, severity=Severity.DANGER, text=f"{row.name} is {state}: {cause.text}")
             return _add_remedy(found, RemedyOperation.CLEANUP, service.name) if row.fail_count > 1 else found
+        case ServiceCondition.STOPPED if cause.kind == CauseKind.FROZEN:
+            state = f"not running on {cause.node}"
+            found = _build_problem(row, ProblemKind.SERVICE_STOPPED, f"is frozen and {state}", state)
+            return replace(found, severity=Severity.HINT, planned=True, since_s=0)
+        case ServiceCondition.STOPPING if cause.kind == CauseKind.UNORDERED_STOP:
+            found = _build_problem(row, ProblemKind.SERVICE_STOPPED, f"is stopping on {cause.node}", "")
+            found = replace(found, since_s=0)
         case ServiceCondition.FAILED:
             found = _describe_failed_row(row, cause)
         case ServiceCondition.DISABLED:
@@ -458,7 +469,7 @@ def _find_freezes_and_remarks(status: Status, maintained: dict[str, str]) -> Ite
                 subject=shorten_service_name(name),
                 subjects=(name,),
                 state="frozen" if target == name else f"the copy on {target.rpartition('@')[2]} is frozen",
-                risk="it is not monitored, and is not recovered if it fails",
+                risk="it is not recovered if it fails",
             )
             frozen[target] = _add_unfreeze_remedy(problem, target, maintained)
         if row.remark:

@@ -5,7 +5,7 @@ A node does this once and sends the result with its status. A client does it onl
 Pure.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
@@ -44,10 +44,12 @@ from standfast.wire.health import (
     Severity,
 )
 from standfast.wire.legacy.warnings import decode_warning
+from standfast.wire.node_maintenance import index_maintained_services
 from standfast.wire.storage import DATA_KINDS, find_warning_item
 from standfast.wire.storage_overview import describe_locks
 
 TEXT_CHARS_MAX = 1000
+FORGOTTEN_S = 4 * 3600  # maintenance or a freeze that lasts longer is no longer taken for planned work
 
 _VOTE_OVERRIDE_KEY = f"{ProblemKind.OVERRIDE}:{LOWERED_VOTES}"
 _SHARED_SUBJECTS: dict[str, str] = {Check.CONFIG_STORAGE: RAM_ONLY, Check.QUORUM_DEVICE: "quorum device"}
@@ -63,8 +65,16 @@ def assess_status(status: Status, fencing: FenceReport | None = None) -> Status:
     return complete_status(*decode_legacy_status(status), fencing)
 
 
-def complete_status(status: Status, reported: Iterable[Problem], fencing: FenceReport | None) -> Status:
-    """Add the conditions and problems to a status. `reported` are the problems that its other fields do not show."""
+def complete_status(
+    status: Status,
+    reported: Iterable[Problem],
+    fencing: FenceReport | None,
+    frozen_since_s: Mapping[str, int] | None = None,
+) -> Status:
+    """Add the conditions and problems to a status.
+
+    `reported` are the problems that its other fields do not show. `frozen_since_s` has the Unix time of each freeze.
+    """
     status = add_conditions(status)
     services = find_service_problems(status)
     found = [
@@ -100,7 +110,7 @@ def complete_status(status: Status, reported: Iterable[Problem], fencing: FenceR
         for warning in node.warning_fields
         if status.quorate  # otherwise they are part of that problem
     )
-    found = _restrict_node_starts(found)
+    found = _restrict_node_starts(_flag_forgotten_modes(found, status, frozen_since_s or {}))
     problems = sort_problems_by_severity(merge_equal_problems(merge_fencing_limits(found)))
     marked = mark_acknowledged(make_keys_unique(problems), status.attributes, status.time_s)
     return replace(status, problems=tuple(sorted(marked, key=_rank_problem)))
@@ -144,6 +154,34 @@ def _restrict_node_starts(found: list[Problem]) -> list[Problem]:
         else problem
         for problem in found
     ]
+
+
+def _flag_forgotten_modes(
+    found: list[Problem], status: Status, frozen_since_s: Mapping[str, int]
+) -> list[Problem]:
+    """Turn the notice of maintenance or a freeze into a warning, which raises an alert, after FORGOTTEN_S."""
+    began_s = (
+        {}
+        if status.maintenance is None
+        else {(ProblemKind.MAINTENANCE.value, ""): status.maintenance.since_s}
+    )
+    maintained = index_maintained_services(status) if frozen_since_s else {}
+    for row in status.services or ():
+        if since_s := frozen_since_s.get(row.name):
+            for mode in (
+                (ProblemKind.SERVICE_FROZEN.value, row.service or row.name),
+                (ProblemKind.NODE_MAINTENANCE.value, maintained.get(row.name, "")),
+            ):
+                began_s[mode] = min(since_s, began_s.get(mode, since_s))
+
+    def flag(problem: Problem) -> Problem:
+        since_s = began_s.get((problem.kind, next(iter(problem.subjects), "")))
+        if not since_s or status.time_s - since_s < FORGOTTEN_S:
+            return problem
+        cause = problem.cause or f"it has lasted for more than {FORGOTTEN_S // 3600} hours"
+        return replace(problem, severity=Severity.DANGER, planned=False, since_s=since_s, cause=cause)
+
+    return list(map(flag, found))
 
 
 def _rank_problem(problem: Problem) -> tuple[Severity, bool]:

@@ -146,7 +146,7 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("service clear", "Remove the bans of a service", "standfast.cli.services.ban"),
         ("service debug-start", "Start a disabled service here, and show its agents' output", "standfast.node.debug_start"),
         ("service debug-stop", "Stop a service after debug-start", "standfast.node.debug_start"),
-        ("service freeze", "Do not check, start, stop or move a service until it is unfrozen"),
+        ("service freeze", "Do not start, stop, move or recover a service until it is unfrozen"),
         ("service unfreeze", "Manage a frozen service again"),
         ("service unlock", "Let services start again after they were locked", "standfast.cli.services.unlock"),
         ("service adopt", "Generate a service definition for a server on this machine", "standfast.agents.adopt.__main__"),

@@ -25,7 +25,7 @@ from standfast.wire.control.fencing import FenceReport, PathReport, Proof
 from standfast.wire.control.monitoring import Monitoring
 from standfast.wire.control.protocol import Status
 from standfast.wire.control.replicas import FailoverRisk
-from standfast.wire.control.status_rows import collect_node_attributes, list_all_rows
+from standfast.wire.control.status_rows import collect_node_attributes, get_actual_state, list_all_rows
 from standfast.wire.endpoints import CheckOutcome, EndpointCondition
 from standfast.wire.health import Check, NodeCondition
 from standfast.wire.management.ricci import Daemon
@@ -61,7 +61,7 @@ METRICS = {
     "standfast_node_attribute": "the value of a numeric node attribute",
     "standfast_node_capacity": "an amount of the node's capacity",
     "standfast_node_capacity_used": "the demand of the services on the node",
-    "standfast_service_state": "always 1; the state label gives the RHCS state",
+    "standfast_service_state": "always 1; the state label gives the state, as in standfast status --json",
     "standfast_service_owner": "always 1; the node label gives the service's owner",
     "standfast_service_frozen": "1 if the service is frozen",
     "standfast_service_partial": "1 if the service is only partially running",
@@ -196,7 +196,7 @@ def _build_state_samples(status: Status, cluster: Mapping[str, str]) -> Iterator
         yield "standfast_node_capacity_used", labels, usage.used
     for service in list_all_rows(status):
         labels = {**cluster, "service": service.name}
-        yield "standfast_service_state", {**labels, "state": service.state}, 1
+        yield "standfast_service_state", {**labels, "state": get_actual_state(service)}, 1
         if service.owner is not None:
             yield "standfast_service_owner", {**labels, "node": service.owner}, 1
         yield "standfast_service_frozen", labels, service.frozen

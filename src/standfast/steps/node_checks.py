@@ -23,6 +23,7 @@ from standfast.node.startstop.daemon_call import fetch_daemon_status, find_lock_
 from standfast.release import release
 from standfast.steps.node_files import find_unit_manager, has_former_alerts, read_conf_and_key
 from standfast.this_machine.node_settings import DEFAULTS, NAME_VARIABLE
+from standfast.wire.control.status_rows import correct_states
 from standfast.wire.paths import list_config_versions
 from standfast.wire.steps.node_steps import (
     Inspect,
@@ -58,7 +59,7 @@ def inspect_node(paths: NodePaths, step: Inspect, name_override: str) -> NodeFac
         is_running=daemon is not None,
         has_former_alerts=has_former_alerts(paths),
         has_corosync=corosync is not None and corosync_conf.is_generated_conf(corosync_process.CONF),
-        status=status,
+        status=status and correct_states(status),
     )
     if not step.conf:
         return facts

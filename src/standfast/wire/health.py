@@ -134,6 +134,8 @@ class CauseKind(StrEnum):
     IMPAIRMENT = "impairment"  # `node` is impaired, and blocks its start, stop or probe
     ADDRESS = "address"  # its start on `node` waits, because another machine answers for its address
     UNCHECKED = "unchecked"  # it was started on `node`, but its monitor cannot run or does not answer
+    UNORDERED_STOP = "unordered-stop"  # `node` is completing a stop that the cluster has not ordered
+    FROZEN = "frozen"  # it is frozen, and its status check fails on `node`
     OTHER = "other"
 
 

@@ -10,6 +10,8 @@ from standfast.ids import ServiceName
 from standfast.wire.guest_disks import GuestDisks
 
 STATE_PREFIX = "state: "
+WHOLE_SERVICE = ""
+"""The `resource` of the daemon's own report that a started service does not run. Its `summary` is a ServiceCondition."""
 PARTS_MAX = 300
 TEXT_CHARS_MAX = 300
 LINE_BYTES_MAX = 64 * 1024

@@ -48,7 +48,7 @@ def test_only_the_services_of_that_node_are_left_alone():
         for pid in stopped.values():
             os.kill(pid, signal.SIGKILL)
         eventually(lambda: other.runs("mail") and other.pid_of("mail") != stopped["mail"])
-        assert node.calls("web") == calls
+        assert set(node.calls("web")[len(calls) :]) <= {"status"}
 
         run(other, f"node maintenance off {node.name}")
         eventually(lambda: node.runs("web") and node.pid_of("web") != stopped["web"])

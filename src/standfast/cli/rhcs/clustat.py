@@ -6,7 +6,7 @@ import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from typing import TextIO
+from typing import TextIO, cast
 
 from msgspec import Struct, json
 from msgspec.structs import replace
@@ -48,7 +48,7 @@ from standfast.wire.control.protocol import (
     encode_call,
     read_answer_fields,
 )
-from standfast.wire.control.status_rows import list_all_rows, sort_by_service
+from standfast.wire.control.status_rows import get_actual_state, list_all_rows, sort_by_service
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 PROGRAM = "clustat"
@@ -217,7 +217,7 @@ def _show_once(
     try:
         line = ask("-f" in chosen.letters)
         if "--json" in chosen.letters:
-            return _show_json(line, out)
+            return _show_json(line, out, screen)
         status = parse_status(line)
     except UnreachableError as error:
         err.write(_describe_connection_error(error, screen.program))
@@ -239,7 +239,7 @@ def _show_saved_status(chosen: _Options, out: TextIO, err: TextIO, screen: Displ
     age_s = max(0, int(screen.now_s() - written_s))
     try:
         if "--json" in chosen.letters:
-            _show_json(line, out, age_s=age_s)
+            _show_json(line, out, screen, age_s=age_s)
             return
         status = parse_status(line)
     except StandfastError:
@@ -277,13 +277,19 @@ def _print_status(
     return 0
 
 
-def _show_json(line: bytes, out: TextIO, age_s: int = 0) -> int:
-    """Print the status with exactly the fields that the daemon sent, which depend on its release."""
-    parse_status(line)
+def _show_json(line: bytes, out: TextIO, screen: DisplayEnvironment, age_s: int = 0) -> int:
+    """Print the status with exactly the fields that the daemon sent. Only clustat keeps the states of RHCS."""
+    status = parse_status(line)
     try:
         answer = read_answer_fields(line) | ({"age_s": age_s} if age_s else {})
     except UnreadableError as error:  # in an unknown field, which parse_status skips
         raise make_protocol_error(str(error)) from None
+    if screen.program != PROGRAM:
+        for field, rows in (("services", status.services or ()), ("clones", status.clones)):
+            for fields, row in zip(
+                cast("list[dict[str, object]]", answer.get(field) or ()), rows, strict=True
+            ):
+                fields["state"] = get_actual_state(row)
     out.write(json.encode(answer).decode() + "\n")
     return 0
 

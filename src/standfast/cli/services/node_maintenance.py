@@ -19,7 +19,7 @@ Command(
     Option("-n, --dry-run", "Show the plan and change nothing"),
     YES,
     JSON,
-    description="The node's services keep running, but are frozen: they are not monitored, recovered or moved. "
+    description="The node's services keep running, but are frozen: they are not recovered or moved. "
     "The node is in standby, so that no other service starts there. It is still fenced if it fails.\n\n"
     'To move the services off instead, use "standfast node standby". '
     'To suspend fencing too, use "standfast cluster maintenance on".',

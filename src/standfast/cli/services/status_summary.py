@@ -195,7 +195,7 @@ def _format_location(service: ServiceSummary) -> str:
 
 def _list_service_notes(service: ServiceSummary, time_s: int) -> Iterator[str]:
     if service.frozen:
-        yield "frozen (not monitored)"
+        yield "frozen (not recovered)"
     if service.planned and service.condition != ServiceCondition.DISABLED:
         yield "planned"
     if service.condition in (ServiceCondition.STARTING, ServiceCondition.STOPPING) and service.since_s:

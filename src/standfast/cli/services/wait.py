@@ -25,6 +25,7 @@ from standfast.quantities import parse_whole_seconds
 from standfast.text import replace_unprintable
 from standfast.wire.control.maintenance import MAINTENANCE_NOTE
 from standfast.wire.control.protocol import GetStatus, ServiceStatus, Status
+from standfast.wire.control.status_rows import get_actual_state
 from standfast.wire.endpoints import EndpointCondition
 from standfast.wire.health import CauseKind, Problem, ProblemKind, Remedy, ServiceCondition
 from standfast.wire.storage import Condition, StorageKind
@@ -290,6 +291,8 @@ def assess_progress(
             pending += (
                 () if service.endpoints else (f"{service.name} must stay up after its repeated failures",)
             )
+        elif is_caused_by(service, CauseKind.UNORDERED_STOP):
+            continue  # an outage, which ends by itself
         elif service.idle and service.service not in without_copies:
             continue  # a spare of a clone that runs
         elif _awaits_cluster(service) and service.owner:
@@ -368,7 +371,7 @@ def _describe_failing_services(status: Status, failing: Collection[ServiceStatus
 def _describe_problem(row: ServiceStatus, problem: Problem | None) -> str:
     """Return the line for a row that falls short, with the remedy from its service's own problem, if it has one."""
     cause = row.cause
-    state = row.condition if row.condition == ServiceCondition.WAITING else row.state
+    state = row.condition if row.condition == ServiceCondition.WAITING else get_actual_state(row)
     effects = f"; this affects {format_names(problem.affected)}" if problem and problem.affected else ""
     if problem is None or problem.remedy is None or cause is None or cause.kind != CauseKind.FAILURE:
         return f"{row.name} is {state}: {row.because}{effects}"

@@ -49,7 +49,7 @@ from standfast.cluster.services.endpoints import list_endpoint_statuses
 from standfast.cluster.services.probation_end import find_outage_start_s, is_warming_up, list_late_endpoints
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState, MemberStatus
-from standfast.cluster.store.durable_store import DRAIN, FREEZE
+from standfast.cluster.store.durable_store import DRAIN, FREEZE, get_record
 from standfast.cluster.store.stored_services import (
     find_freeze_or_drain_lifetime,
     find_state_lifetime,
@@ -68,13 +68,22 @@ from standfast.services.scheduler.claims import NO_USAGE
 from standfast.services.scheduler.placement import get_counts
 from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.handover import may_run_removed_resources
-from standfast.services.state.record import ServiceRecord, get_migration_target
+from standfast.services.state.record import ServiceRecord, ServiceState, get_migration_target
 from standfast.services.state.recovery import list_counted_restarts
 from standfast.wire.control.capacity import CapacityUsage
 from standfast.wire.control.protocol import NOTE_CHARS_MAX, CloneStatus, NodeStatus, ServiceStatus, Status
 from standfast.wire.control.readiness import ServiceReadiness
-from standfast.wire.health import Check, FencingPhase, FencingProgress, Problem, WarningFields
-from standfast.wire.resource_state import ResourceState
+from standfast.wire.health import (
+    Cause,
+    CauseKind,
+    Check,
+    FencingPhase,
+    FencingProgress,
+    Problem,
+    ServiceCondition,
+    WarningFields,
+)
+from standfast.wire.resource_state import WHOLE_SERVICE, ResourceState
 
 
 def build_cluster_status(
@@ -197,6 +206,7 @@ def build_cluster_status(
             *list_override_problems(node),
         ),
         build_fence_report(node, (), time_s),
+        _index_freeze_times(state),
     )
 
 
@@ -228,8 +238,35 @@ def _list_resource_states(record: ServiceRecord, state: ClusterState) -> tuple[R
     owner = None if record.owner is None else state.member(record.owner)
     if owner is None or record.frozen or state.maintenance is not None:
         return ()
-    reports = (replace(report, disks=None) for report in owner.resources if report.service == record.name)
+    reports = (
+        replace(report, disks=None)
+        for report in owner.resources
+        if report.service == record.name and report.resource != WHOLE_SERVICE
+    )
     return tuple(report for report in reports if report.summary or report.parts or report.problem)
+
+
+def _find_interruption(record: ServiceRecord, state: ClusterState) -> Cause | None:
+    """Return why a service that is recorded as started does not run, if its owner has reported that."""
+    owner = None if record.owner is None else state.member(record.owner)
+    if owner is None or record.state is not ServiceState.STARTED:
+        return None
+    for report in owner.resources:
+        if report.resource == WHOLE_SERVICE and report.service == record.name:
+            node = state.name_of(owner.nodeid)
+            if report.summary == ServiceCondition.STOPPING:
+                return Cause(kind=CauseKind.UNORDERED_STOP.value, text=report.problem, node=node)
+            if record.frozen and state.maintenance is None:
+                return Cause(kind=CauseKind.FROZEN.value, text=report.problem, node=node)
+    return None
+
+
+def _index_freeze_times(state: ClusterState | None) -> dict[str, int]:
+    """Return the Unix time at which each frozen instance was frozen, or 0 if that is unknown."""
+    if state is None:
+        return {}
+    frozen = (record.name for record in state.services if record.frozen)
+    return {name: get_record(state.store, FREEZE, name).version.stamp // 1000 for name in frozen}
 
 
 def _list_capacity_usage(config: Cluster, context: SchedulerContext) -> tuple[CapacityUsage, ...]:
@@ -395,6 +432,7 @@ def _build_service_status(
     owner = get_migration_target(record) or record.owner
     service = context.placement.services.get(record.name)
     explanation = assess_service_state(record, state, context)
+    interruption = _find_interruption(record, state)
     is_changing_copy = record.pinned_to is not None and not record.removed and is_change_pending(record)
     return ServiceStatus(
         name=record.name,
@@ -412,7 +450,7 @@ def _build_service_status(
         transition_s=record.transition_s if transition_s is None else transition_s,
         frozen=record.frozen,
         partial=record.is_partial,
-        because=explanation.text,
+        because=interruption.text if interruption else explanation.text,
         endpoints=list_endpoint_statuses(state, record),
         resources=_list_resource_states(record, state),
         has_blocker=explanation.has_blocker,
@@ -425,7 +463,7 @@ def _build_service_status(
         unconfirmed_on=tuple(state.name_of(nodeid) for nodeid in record.may_run_on if nodeid != owner),
         has_old_resources=may_run_removed_resources(record),
         planned=is_planned(record, state, context) or is_election_planned(record, context, time_s),
-        cause=find_service_cause(record, state, context, explanation.text),
+        cause=interruption or find_service_cause(record, state, context, explanation.text),
         preferred_node=find_preferred_node(record, context),
         change_obstacle=explain_change_obstacle(record, CopySet(record.name, context))
         if is_changing_copy

@@ -23,6 +23,7 @@ from standfast.wire.acknowledgements import (
     list_acknowledgements,
 )
 from standfast.wire.control.protocol import NOTE_CHARS_MAX, ServiceStatus
+from standfast.wire.control.status_rows import correct_states, get_actual_state
 from standfast.wire.health import Acknowledgement, Problem, ServiceCondition
 from standfast.wire.management.ricci import Right
 from standfast.wire.storage_overview import StorageOverview, build_storage_overview
@@ -107,8 +108,11 @@ def _summarize_cluster(cluster: ClusterPicture) -> ClusterSummary:
 async def _get_cluster(visit: RequestContext) -> ClusterPicture:
     """Get a cluster's nodes, services and problems."""
     cluster = visit.console.clusters.get_status(visit.cluster)
-    if cluster.status is None or cluster.status.services is not None:
+    if cluster.status is None:
         return cluster
+    if cluster.status.services is not None:
+        services = tuple(replace(row, state=get_actual_state(row)) for row in cluster.services)
+        return replace(cluster, services=services, status=correct_states(cluster.status))
     return replace(cluster, services=tuple(map(_build_unknown_row, cluster.status.unknown_services)))
 
 

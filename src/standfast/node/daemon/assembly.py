@@ -64,6 +64,7 @@ from standfast.node.daemon.fencing.self_fencing_subsystem import SelfFencingSubs
 from standfast.node.daemon.hang_subsystem import HangSubsystem
 from standfast.node.daemon.health.alert_service_watch import AlertServiceWatch
 from standfast.node.daemon.health.health_subsystem import HealthSubsystem
+from standfast.node.daemon.health.interruption_watch import InterruptionWatch
 from standfast.node.daemon.health.link_and_mount_watch import LinkAndMountWatch
 from standfast.node.daemon.health.readiness_subsystem import ReadinessSubsystem
 from standfast.node.daemon.locks.application_api import ApplicationApi
@@ -291,6 +292,7 @@ class Daemon:
             self._attributes,
             self._operators,
             self._readiness,
+            InterruptionWatch(runtime, self._service_manager),
             *([] if self._corosync is None else [self._corosync]),
         )
 

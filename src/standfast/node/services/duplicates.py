@@ -30,6 +30,7 @@ from standfast.ids import ServiceName
 from standfast.node.agents.installed_agents import AgentProgram
 from standfast.node.services.all_services import LocalServiceManager
 from standfast.node.services.readiness_inputs import add_findings
+from standfast.node.services.survey import has_passive_check
 from standfast.node.services.walker import WalkContext
 from standfast.resources.agent_call import NOT_RUNNING, PROMOTED, UNPROMOTED, AgentOperation
 from standfast.resources.order import start_order
@@ -144,9 +145,11 @@ class DuplicateSearch:
 
     def _needs_probe(self, node: ResourceNode) -> bool:
         """Return True if only the resource's agent can tell whether it runs, and it must not run on two nodes."""
+        if not has_passive_check(node):
+            return False
         is_exclusive = is_single_node_resource(node.type.lower(), dict(node.parameters))
         if self._is_unverified(node):
-            return is_exclusive or not has_trait(node.type, Trait.WRITES_NOTHING | Trait.HOLDS_NOTHING)
+            return is_exclusive or not has_trait(node.type, Trait.WRITES_NOTHING)
         return is_exclusive and has_trait(node.type, Trait.STORAGE)
 
     def _find_settled_record(self, name: ServiceName) -> ServiceRecord | None:

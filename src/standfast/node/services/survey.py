@@ -1,8 +1,10 @@
 """Probes a service resource by resource at the end of maintenance or of a freeze, without starting or stopping anything."""
 
+from collections.abc import Collection
+
 from msgspec import Struct
 
-from standfast.conf.agent_traits import Trait, select_builtin_types
+from standfast.conf.agent_traits import Trait, has_trait, select_builtin_types
 from standfast.conf.policy_model import Role
 from standfast.conf.resource_identity import is_single_node_resource
 from standfast.node.services.running_tree import RunningTree
@@ -25,6 +27,7 @@ from standfast.services.state.record import is_guest
 from standfast.wire.health import AgentFailure
 
 _SHAREABLE_AGENTS = select_builtin_types(Trait.SHAREABLE)
+_REPAIRING_AGENTS = frozenset(("hook", "iscsi-export", "lvs", "nfsclient"))
 
 
 class ProbeResult(Struct, frozen=True, kw_only=True):
@@ -38,10 +41,14 @@ class ProbeResult(Struct, frozen=True, kw_only=True):
     failure: AgentFailure | None = None  # if it is partial: of a resource that it cannot do without
 
 
-async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree: RunningTree) -> ProbeResult:
+async def probe_resources(
+    walker: ResourceTreeWalker, context: WalkContext, tree: RunningTree, skipped: Collection[ResourceKey] = ()
+) -> ProbeResult:
     """Run the shallowest status check of each resource that can show whether this service runs here."""
     root = context.root
-    depths = {timer.key: timer.depth for timer in build_probe_schedule(root).timers}
+    depths = {
+        timer.key: timer.depth for timer in build_probe_schedule(root).timers if timer.key not in skipped
+    }
     promotable = {node.key for node in list_promotable(root)} if root.clone else set()
     codes: list[int | None] = []  # None: the agent gave no answer
     is_promoted = is_role_unknown = has_own_part = False
@@ -77,6 +84,11 @@ async def probe_resources(walker: ResourceTreeWalker, context: WalkContext, tree
         is_tolerated=is_tolerated,
         failure=next(filter(None, critical), None) if is_partial else None,
     )
+
+
+def has_passive_check(node: ResourceNode) -> bool:
+    """Return True if a resource may be probed again and again where the cluster must not change anything."""
+    return node.type.lower() not in _REPAIRING_AGENTS and not has_trait(node.type, Trait.HOLDS_NOTHING)
 
 
 def _is_shared_storage(node: ResourceNode) -> bool:

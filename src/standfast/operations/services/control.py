@@ -83,7 +83,7 @@ _PARTICIPLES = {
 _BRIEF_STATES = {
     Operation.ENABLE: "enabled",
     Operation.DISABLE: "disabled until you enable it",
-    Operation.FREEZE: "frozen: it is not monitored or recovered until you unfreeze it",
+    Operation.FREEZE: "frozen: it is not recovered or moved until you unfreeze it",
 }
 
 

@@ -2,10 +2,15 @@
 
 from collections.abc import Iterable, Sequence
 
+from msgspec.structs import replace
+
 from standfast.wire.attributes import AttributeKind
 from standfast.wire.bans import BAN_PREFIX
 from standfast.wire.control.protocol import ServiceStatus, Status
+from standfast.wire.health import CauseKind
 from standfast.wire.node_maintenance import MAINTENANCE_ATTRIBUTE
+
+_INTERRUPTIONS = (CauseKind.FENCING, CauseKind.UNORDERED_STOP, CauseKind.FROZEN)
 
 
 def list_all_rows(status: Status) -> tuple[ServiceStatus, ...]:
@@ -14,6 +19,24 @@ def list_all_rows(status: Status) -> tuple[ServiceStatus, ...]:
     # An ordinary service that has become a clone keeps its row until it has stopped.
     taken = {row.name for row in services} if status.clones else set()
     return (*services, *(clone for clone in status.clones if clone.name not in taken))
+
+
+def get_actual_state(row: ServiceStatus) -> str:
+    """Return a row's state, or its condition if the cluster still records it as running although it does not.
+
+    The recorded state is the one of RHCS, and stays `started` until a lost node has been fenced.
+    """
+    is_outdated = (
+        row.state in ("started", "migrating") and row.cause is not None and row.cause.kind in _INTERRUPTIONS
+    )
+    return row.condition if is_outdated and row.condition else row.state
+
+
+def correct_states(status: Status) -> Status:
+    """Return the status with `get_actual_state` as the state of each row, for programs that read it."""
+    services = status.services and tuple(replace(row, state=get_actual_state(row)) for row in status.services)
+    clones = tuple(replace(clone, state=get_actual_state(clone)) for clone in status.clones)
+    return replace(status, services=services, clones=clones)
 
 
 def list_notable_rows(status: Status) -> list[ServiceStatus]:
