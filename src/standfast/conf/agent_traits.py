@@ -37,6 +37,8 @@ class Trait(Flag):
     PASSIVE = auto()
     # A stop has nothing to release: neither a failed stop nor a killed agent is a failure of the service.
     HOLDS_NOTHING = auto()
+    # Its monitor also corrects what it finds: it is not probed periodically during a freeze, or on other nodes.
+    REPAIRS = auto()
     # It serves no client: changing or removing it does not interrupt the service. `apply` reads this trait, so
     # changing it for a released agent requires a new protocol version.
     AUXILIARY = auto()
@@ -58,18 +60,18 @@ BUILTIN_TRAITS = {
     "drbd-replica": _SILENT_STORAGE | Trait.PROVIDES_DEVICE | Trait.REPLICA,
     "endpoint": Trait.PASSIVE | Trait.HOLDS_NOTHING | Trait.AUXILIARY,
     "fs": _FILE_SYSTEM | Trait.USES_DEVICE | Trait.NEEDS_DISK,
-    "hook": Trait.PASSIVE | Trait.HOLDS_NOTHING | Trait.AUXILIARY,
+    "hook": Trait.PASSIVE | Trait.HOLDS_NOTHING | Trait.AUXILIARY | Trait.REPAIRS,
     "ip": _NETWORK_SETTING,
-    "iscsi-export": _SILENT_STORAGE | Trait.USES_DEVICE | Trait.NEEDS_DISK,
+    "iscsi-export": _SILENT_STORAGE | Trait.USES_DEVICE | Trait.NEEDS_DISK | Trait.REPAIRS,
     "iscsi-import": _SILENT_STORAGE | Trait.PROVIDES_DEVICE,
     "lvm": _SILENT_STORAGE | Trait.PROVIDES_DEVICE | Trait.NEEDS_DISK | Trait.SHAREABLE,
-    "lvs": _NETWORK_SETTING,
+    "lvs": _NETWORK_SETTING | Trait.REPAIRS,
     "lvs-sync": Trait.NONE,
     "mariadb": Trait.NONE,
     "mysql": Trait.NONE,
     "named": Trait.NONE,
     "netfs": _FILE_SYSTEM,
-    "nfsclient": _SILENT_STORAGE,
+    "nfsclient": _SILENT_STORAGE | Trait.REPAIRS,
     "nfsexport": _SILENT_STORAGE,
     "nfsserver": Trait.STORAGE,
     "nginx": Trait.NONE,

@@ -27,7 +27,6 @@ from standfast.services.state.record import is_guest
 from standfast.wire.health import AgentFailure
 
 _SHAREABLE_AGENTS = select_builtin_types(Trait.SHAREABLE)
-_REPAIRING_AGENTS = frozenset(("hook", "iscsi-export", "lvs", "nfsclient"))
 
 
 class ProbeResult(Struct, frozen=True, kw_only=True):
@@ -88,7 +87,7 @@ async def probe_resources(
 
 def has_passive_check(node: ResourceNode) -> bool:
     """Return True if a resource may be probed again and again where the cluster must not change anything."""
-    return node.type.lower() not in _REPAIRING_AGENTS and not has_trait(node.type, Trait.HOLDS_NOTHING)
+    return not has_trait(node.type, Trait.REPAIRS | Trait.HOLDS_NOTHING)
 
 
 def _is_shared_storage(node: ResourceNode) -> bool:
