@@ -11,7 +11,7 @@ from subprocess import DEVNULL, PIPE, Popen
 import pytest
 from tests.corosync.booted import BootedMachine, two_machines
 from tests.support.daemon_calls import status_at
-from tests.support.podman_host import HOST, IMAGE, USR
+from tests.support.podman_host import IMAGE, USR
 from tests.support.waiting import eventually
 
 from standfast.wire.control.protocol import Status
@@ -62,6 +62,19 @@ time.sleep(70 if mode == "slow-start" else 0)
 server.serve_forever()
 """
 PROGRAM = "/usr/local/bin/server"
+PREPARE_PODMAN = f"""
+cat >/etc/containers/containers.conf <<END
+[containers]
+cgroups = "disabled"
+default_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]
+[engine]
+cgroup_manager = "cgroupfs"
+runtime = "crun"
+END
+printf '[storage]\\ndriver="vfs"\\ngraphroot="/var/lib/images"\\nrunroot="/run/images"\\n' >/etc/containers/storage.conf
+mkdir -p /run/image/usr; ln -s usr/bin usr/lib usr/lib64 /run/image/
+tar -C /run/image -c . | podman import --quiet - {IMAGE}
+"""
 
 
 @pytest.fixture(name="node")
@@ -136,7 +149,7 @@ def test_deadlocked_servers_are_reported_and_recovered(node: BootedMachine) -> N
         record = node.run("cat", paths_under("").get_resource_pid_file("podman:container")).stdout
         return (*node.within, "nsenter", "--net", f"--target={record.partition(' ')[0]}")
 
-    node.must(*HOST, "/var/lib/images", "true")
+    node.must("sh", "-ec", PREPARE_PODMAN)
     create(node, "process", run_server(8001))
     create(node, "unit", ("systemd", "unit=app.service"))
     options = f"run_opts={USR} --network none"
@@ -152,6 +165,19 @@ def test_deadlocked_servers_are_reported_and_recovered(node: BootedMachine) -> N
     *queues, endpoint = (report.result() for report in reports)
     assert all("accepts no connections on port" in report for report in queues)
     assert "does not answer" in endpoint
+
+
+@pytest.mark.long
+def test_unhealthy_container_is_restarted(node: BootedMachine) -> None:
+    client = node.within_network
+    node.must("sh", "-ec", PREPARE_PODMAN)
+    check = "--health-cmd 'curl -fs http://127.0.0.1:8005/' --health-interval 2s --health-start-period 10s"
+    options = f"run_opts={USR} --network host {check}"
+    create(node, "checked", ("podman", f"image={IMAGE}", options, f"run_cmd={PROGRAM} 8005 plain"))
+    before = eventually(lambda: fetch(client, 8005), what="the first answer")
+    fetch(client, 8005, "break")
+    eventually(lambda: fetch(client, 8005) not in ("", before), what="the recovery", within_s=RECOVERY_S)
+    assert "fails its own health check" in node.journal()
 
 
 @pytest.mark.long

@@ -40,7 +40,7 @@ def test_blocked_service_is_reported_everywhere_and_moved_on_request() -> None:
 
     with short_folder() as directory:
         folder = directory.parent
-        endpoint = f'<endpoint name="front" url="http://me:hunter2@{ADDRESS}/" interval="1" timeout="1"/>'
+        endpoint = f'<endpoint name="front" url="http://me:hunter2@{ADDRESS}/" interval="1" timeout="1" recover="0"/>'
         text = configuration(NAMES, str(folder / "lab/power.sock"), totem="")
         (folder / "cluster.conf").write_text(text.replace("</service>", f"{endpoint}</service>"))
         with Lab.up(LabOptions(directory=folder / "lab", config=folder / "cluster.conf")) as lab:

@@ -26,6 +26,7 @@ from standfast.agents.contract import (
     locate_resource_run_file,
     log_line,
     parameter,
+    report_state,
     time_left_s,
     warn,
     write_file_atomically,
@@ -51,6 +52,7 @@ from standfast.linux.process_table import (
 from standfast.linux.waiting import retry, wait_until
 from standfast.resources.declaration import HANG_S
 from standfast.this_machine.process_settings import parse_signal
+from standfast.wire.resource_state import ResourceState
 
 ANSWER_S_MAX = 20.0  # how long a stop retries a failing inspect command
 COMMAND_DEPTH = 10  # from this depth on, a status check also runs monitor_cmd inside
@@ -291,6 +293,8 @@ class _Engine(Struct, frozen=True):
             ending = "" if found is None else found.state.exit_description
             raise OperationError(Exit.NOT_RUNNING, f"container {name} is not running{ending}")
         _record_container(env, found)
+        if found.state.health and found.state.health.status:
+            report_state(out, ResourceState())  # tells the daemon that a hang would be noticed
         check_not_suspended(env, found.state.pid, f"container {name}")
         if get_check_depth(env) >= COMMAND_DEPTH:
             if found.state.is_unhealthy:

@@ -6,6 +6,7 @@ Source: docs/dev/decisions/endpoints.md.
 
 import asyncio
 import logging
+import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from shlex import quote
@@ -35,7 +36,7 @@ from standfast.wire.resource_state import ResourceState
 INTERVAL_S = 2.0
 WAITING_INTERVAL_S = 1.0  # while a queue is not empty
 SAMPLE_S_MAX = 30.0
-UNCHECKED_AFTER_S = 10.0  # a server may take this long to open its port before the note appears
+UNCHECKED_AFTER_S = 15.0  # for a server to open its port, and for the first monitor of a container
 UNCHECKED_NOTES_MAX = 100  # for each node, because every change repeats all of them in the log
 UNCHECKED = "not checked for hangs"
 
@@ -70,6 +71,7 @@ class HangSubsystem(Subsystem):
         self._paths = paths_under(services.prefix)
         self._watch = PortWatch()
         self._recovered: set[tuple[ServiceName, str]] = set()  # and not seen to accept a connection since
+        self._sampling = threading.Lock()  # threads must not accumulate if /proc blocks
         self._changed = asyncio.Event()
         self._unchecked: set[ServiceName] = set()  # nothing but their ports could show a hang
         self._passive: set[ServiceName] = set()  # an endpoint has turned recoveries off
@@ -96,10 +98,13 @@ class HangSubsystem(Subsystem):
             await asyncio.sleep(compute_aligned_delay_s(interval_s))
 
     async def _sample_servers(self, servers: Sequence[WatchedServer]) -> dict[WatchedServer, PortFinding]:
-        watch = self._watch
+        def sample_servers(watch: PortWatch = self._watch) -> dict[WatchedServer, PortFinding]:
+            with self._sampling:
+                return watch.sample_servers(servers)
+
         with suppress(TimeoutError, RuntimeError):  # the latter if no thread can be created
-            if servers:
-                return await call_in_thread_with_timeout(lambda: watch.sample_servers(servers), SAMPLE_S_MAX)
+            if servers and not self._sampling.locked():
+                return await call_in_thread_with_timeout(sample_servers, SAMPLE_S_MAX)
         self._watch = PortWatch()  # a thread may still use the old one
         return {}
 
@@ -145,11 +150,13 @@ class HangSubsystem(Subsystem):
             self._update_hang(server, finding)
             if finding.verdict is not QueueVerdict.SERVING:
                 states[server.service, server.resource] = _describe_finding(server, finding)
+        watched = {server.resource for server in findings}  # a container with a health check reports a state
         checked = {
             server.service
             for server, finding in findings.items()
             if finding.port or finding.running_s < UNCHECKED_AFTER_S
         }
+        checked.update(service for service, resource in self._warnings.states if resource in watched)
         unchecked = {s.service: s.resource for s in findings if s.service in self._unchecked - checked}
         for service, resource in sorted(unchecked.items())[:UNCHECKED_NOTES_MAX]:
             states[service, resource] = ResourceState(summary=UNCHECKED, service=service, resource=resource)

@@ -15,7 +15,7 @@ Only a hang leads to a recovery. So does computing without I/O once it has laste
 """
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from enum import IntEnum
 
 from msgspec import Struct
@@ -104,7 +104,7 @@ class AcceptQueue:
         self,
         length: int,
         connections: Sequence[TcpSocket],
-        work: Work,
+        measure_work: Callable[[], Work],
         elapsed_s: float,
         *,
         may_be_starting: bool,
@@ -120,7 +120,7 @@ class AcceptQueue:
             self._restart_timers()
         else:
             self._stuck_s += elapsed_s
-            self._record_work(work, elapsed_s)
+            self._record_work(measure_work(), elapsed_s)
         self._is_starting = may_be_starting and not self.has_accepted
         has_exchanged = any(self._accepted.get(cookie, now) != now for cookie, now in accepted.items())
         if self._is_starting or has_exchanged:

@@ -1,9 +1,11 @@
 """What the daemon itself has observed about hangs on this node, for the agent calls and the status that depend on it."""
 
+from contextlib import suppress
+
 from msgspec import Struct
 
 from standfast.ids import ServiceName
-from standfast.linux.process_table import read_start_time
+from standfast.linux.process_table import read_process_stat
 from standfast.node.services.process_exit_watch import RecordedProcess
 from standfast.resources.agent_call import AgentOperation, find_action
 from standfast.resources.resource import ResourceNode
@@ -41,9 +43,9 @@ class ObservedHangs:
         return service in self.unanswering or self._find_hang(service, node) is not None
 
     def _find_hang(self, service: ServiceName, node: ResourceNode) -> Hang | None:
-        """Return the resource's hang, unless it is that of a process which has since been replaced."""
+        """Return the resource's hang, unless its process has since been replaced, or a debugger holds it."""
         hang = self.servers.get((service, f"{node.type}:{node.name}"))
-        try:
-            return hang if hang and read_start_time(hang.process[0]) == hang.process[1] else None
-        except OSError:
-            return None
+        with suppress(OSError):
+            if hang and (stat := read_process_stat(hang.process[0])) and stat.start_time == hang.process[1]:
+                return hang if stat.is_alive and stat.state != "t" else None
+        return None

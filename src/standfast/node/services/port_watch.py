@@ -144,9 +144,12 @@ class _ServerRun:
             connections = sample.list_connections(port)
             if not queue.has_accepted:
                 queue.record_history(connections, running_s)
-            work = _measure_work(sample.list_process_tree(self.process[0]))
             queue.record_connections(
-                length, connections, work, sample.elapsed_s, may_be_starting=running_s < limits.startup_s
+                length,
+                connections,
+                lambda: _measure_work(sample.list_process_tree(self.process[0])),
+                sample.elapsed_s,
+                may_be_starting=running_s < limits.startup_s,
             )
         verdicts = (
             (queue.judge(limits), queue.has_accepted, port[2]) for port, queue in self._queues.items()

@@ -33,7 +33,9 @@ def list_verdicts(take_sample: Callable[[int], Sample], limits: QueueLimits | No
         length, connections, work = take_sample(time_s)
         queue.record_history(connections, time_s)
         if queue.needs_connections(length):
-            queue.record_connections(length, connections, work, 1, may_be_starting=time_s < limits.startup_s)
+            queue.record_connections(
+                length, connections, lambda work=work: work, 1, may_be_starting=time_s < limits.startup_s
+            )
         else:
             queue.record_length(length)
         verdicts.append((queue.judge(limits).name.lower(), time_s))
