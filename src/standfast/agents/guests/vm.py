@@ -49,6 +49,7 @@ from standfast.agents.guests.libvirt_guest import (
     read_guest_state,
     run_virsh,
 )
+from standfast.agents.program_stop import report_unkillable
 from standfast.agents.programs import RUN_S_MAX, run_checked, run_program, summarize_failure
 from standfast.agents.servers.server_process import (
     forget_main_process,
@@ -177,7 +178,7 @@ def _stop(env: Mapping[str, str], out: TextIO) -> None:
             raise OperationError(Exit.GENERIC, f"guest {name} {why}, and no_kill prevents forcing it off")
         if why:
             log_line(out, f"guest {name} {why}; forcing it off")
-            _force_off_guest(env)
+            _force_off_guest(env, out)
     forget_main_process(env)
     prevent_resume_at_boot(env)
 
@@ -212,8 +213,9 @@ def _shut_down(env: Mapping[str, str]) -> str:
     return f"did not shut down within {limit_s:.0f} s{refusal and f' ({refusal})'}"
 
 
-def _force_off_guest(env: Mapping[str, str]) -> None:
+def _force_off_guest(env: Mapping[str, str], out: TextIO) -> None:
     name = get_guest_name(env)
+    emulator = find_qemu_pid(name)  # one that hangs while it exits no longer has a command line
     # libvirt gives an emulator that hangs 10 s before it kills it.
     refusal = run_virsh(env, "destroy", name, limit_s=min(RUN_S_MAX, time_left_s(env) / 2))
     process = find_qemu_pid(name) if refusal else None
@@ -223,6 +225,7 @@ def _force_off_guest(env: Mapping[str, str]) -> None:
     if not wait_until(
         lambda: read_guest_state(env).state in ENDED, min(KILL_S_MAX, time_left_s(env)), _POLL_S
     ):
+        report_unkillable(out, () if emulator is None else (emulator,))
         raise OperationError(
             Exit.GENERIC,
             f"guest {name} is still running: {refusal or 'forcing it off had no effect'}; see: virsh list",

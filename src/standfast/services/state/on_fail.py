@@ -49,7 +49,10 @@ def may_fence_blocked_stop(config: Cluster, name: ServiceName) -> bool:
 
 
 def _forbids_killing(element: ResourceElement) -> bool:
-    return read_flag(element.get("kill") or "") is False or any(map(_forbids_killing, element.children))
+    is_spared = (
+        read_flag(element.get("kill") or "") is False or read_flag(element.get("no_kill") or "") is True
+    )
+    return is_spared or any(map(_forbids_killing, element.children))
 
 
 @cache_by_identity
