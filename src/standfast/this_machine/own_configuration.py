@@ -8,6 +8,7 @@ import os
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
+from enum import StrEnum
 from ipaddress import ip_address, ip_interface, ip_network
 from pathlib import Path
 from typing import Protocol
@@ -16,6 +17,16 @@ from standfast.wire.paths import paths_under, quote_file_name
 
 TABLE_BYTES_MAX = 4 * 1024 * 1024
 _SYSTEM_MOUNTS = ("/", "/boot", "/dev", "/dev/shm", "/proc", "/run", "/sys", "/usr", "/var")
+
+
+class AddressMarker(StrEnum):
+    """What the ip agent records about a virtual IP for as long as it is on this node. The values name directories."""
+
+    ADDED = "added-addresses"  # the agent has added it
+    STANDALONE = "standalone-addresses"  # to a subnet without a static address
+    FOREIGN_ROUTE = (
+        "foreign-route-addresses"  # with noprefixroute, because its subnet had a route of another origin
+    )
 
 
 class AssignedAddress(Protocol):
@@ -38,7 +49,7 @@ def is_primary_address(assigned: AssignedAddress, of_interface: Sequence[Assigne
     """Tell whether this is the interface's main address in its subnet; `of_interface` is in the kernel's order.
 
     IPv4 lists the primary address of a subnet first. IPv6 has no primary address, so the ip agent's nodad flag decides.
-    A virtual IP can be primary only in a subnet without a static address; see `locate_address_marker`.
+    A virtual IP is primary too if the subnet has no static address, or got it back later; see `is_added_address`.
     """
     address = ip_address(assigned.local)
     if address.version == 6 and not assigned.nodad:
@@ -69,14 +80,26 @@ def is_real_server_vip(
     )
 
 
-def locate_address_marker(address: str, prefix: str) -> Path:
-    """Return the file that exists while the cluster has this virtual IP in a subnet without a static address."""
-    return Path(paths_under(prefix).run_dir, "standalone-addresses", address)
+def locate_address_marker(marker: AddressMarker, address: str, prefix: str) -> Path:
+    """Return the file that exists while a virtual IP has this marker."""
+    return Path(paths_under(prefix).run_dir, marker, address)
+
+
+def has_address_marker(marker: AddressMarker, address: str, prefix: str) -> bool:
+    """Tell whether a virtual IP has this marker. That needs no file descriptor."""
+    return os.access(locate_address_marker(marker, address, prefix), os.F_OK)
+
+
+def is_added_address(address: str, prefix: str) -> bool:
+    """Tell whether the ip agent is known to have added this address. Release 0.4.0 marks only the standalone ones."""
+    return has_address_marker(AddressMarker.ADDED, address, prefix) or is_vip_without_static_address(
+        address, prefix
+    )
 
 
 def is_vip_without_static_address(address: str, prefix: str) -> bool:
     """Tell whether the cluster has added this virtual IP to a subnet without a static address."""
-    return os.access(locate_address_marker(address, prefix), os.F_OK)
+    return has_address_marker(AddressMarker.STANDALONE, address, prefix)
 
 
 def build_route_arguments(values: Mapping[str, str]) -> tuple[str, tuple[str, ...]]:

@@ -26,9 +26,7 @@ def find_host_resource_conflicts(
         values = {name: value.strip() for name, value in element.attributes}
         if kind == "ip":
             address = normalize_address(values.get("address", ""))
-            if address in primary_addresses and not own_configuration.is_vip_without_static_address(
-                address, prefix
-            ):
+            if address in primary_addresses and not own_configuration.is_added_address(address, prefix):
                 text = f"{address} is a primary address of this node"
         elif find_invalid_values(kind, values):
             continue

@@ -4,6 +4,7 @@ import json
 import sys
 from pathlib import Path
 
+import pytest
 from tests.contract.agents.network import Cable, Namespace
 from tests.support.waiting import eventually
 
@@ -75,6 +76,34 @@ def test_expiry_of_a_primary_address_spares_the_other_addresses_of_its_subnet(
     eventually(lambda: not show(link.node).keys() & {"192.0.2.1", "fd00:9::1"})
     assert show(link.node).keys() >= {"192.0.2.2", "fd00:9::2"}
     assert link.node.ip("-6", "route") == routes
+
+
+@pytest.mark.parametrize("metric", ["100", "1024"], ids=["NetworkManager", "systemd-networkd"])
+def test_advertised_route_outlasts_a_renewal_an_expiry_and_a_stop(
+    link: Cable, tmp_path: Path, metric: str
+) -> None:
+    node, addresses = link.node, ("fd00:9::150", "fd00:9::151")
+    node.ip("address", "add", "fd00:9::1/128", "dev", "eth0", "nodad")
+    node.ip("route", "add", "fd00:9::/64", "dev", "eth0", "proto", "ra", "metric", metric)
+    before = show_routes(node)
+    start(node, tmp_path, *(f"{address}/64" for address in addresses))
+    run(node, tmp_path, "lifetimes.update(wanted, 100); lifetimes.update((), 100)", *addresses)
+    assert show_routes(node) == before
+    run(node, tmp_path, "lifetimes.update(wanted, 1)", addresses[0])
+    eventually(lambda: addresses[0] not in show(node))
+    assert node.agent("ip", "stop", address=addresses[1], **{PREFIX_VARIABLE: str(tmp_path)}).returncode == 0
+    assert show_routes(node) == before
+
+
+def test_address_that_has_become_primary_gets_a_lifetime(link: Cable, tmp_path: Path) -> None:
+    node = link.node
+    start(node, tmp_path, VIPS[0])
+    assert node.run("sysctl", "net.ipv4.conf.eth0.promote_secondaries=1").returncode == 0
+    for verb in ("del", "add"):
+        node.ip("address", verb, "10.1.4.201/24", "dev", "eth0")
+    assert show(node)["10.1.4.201"]["secondary"]
+    run(node, tmp_path, "lifetimes.update(wanted, 100)", VIPS[0])
+    assert list_expiring(node) == {VIPS[0]}
 
 
 def test_address_that_is_permanent_again_has_all_its_earlier_properties(link: Cable, tmp_path: Path) -> None:

@@ -18,14 +18,13 @@ Assignment = tuple[Interface, Address, int]
 _PLAIN_NAME = re.compile(r"[\w.@-]+", re.ASCII)  # a batch gives a meaning to "#", quotes and backslashes
 
 
-def try_adding_addresses(assignments: Sequence[Assignment]) -> None:
-    """Add the addresses in order, with the options of `add_address`, up to the first failure."""
+def try_adding_addresses(assignments: Sequence[Assignment], options: Sequence[Sequence[str]]) -> None:
+    """Add the addresses in order, each with its options, up to the first failure."""
     _run_batch(
         assignments,
         [
-            f"address add {address}/{prefix} dev {interface.name}"
-            + (" nodad preferred_lft 0" if address.version == 6 else "")
-            for interface, address, prefix in assignments
+            " ".join((f"address add {address}/{prefix} dev {interface.name}", *words))
+            for (interface, address, prefix), words in zip(assignments, options, strict=True)
         ],
     )
 

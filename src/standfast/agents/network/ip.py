@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import cache, partial
-from ipaddress import ip_address
+from ipaddress import IPv6Network, ip_address
 from itertools import chain, repeat, takewhile
 from pathlib import Path
 from typing import TextIO
@@ -44,10 +44,18 @@ from standfast.agents.network.interfaces import (
     find_address_assignments,
     find_vip_assignments,
 )
-from standfast.agents.network.iproute import add_address, remove_address
+from standfast.agents.network.iproute import (
+    add_address,
+    has_direct_route,
+    list_address_options,
+    remove_address,
+)
 from standfast.agents.network.kernel_interfaces import interfaces
 from standfast.linux.waiting import pause, poll, wait_until
 from standfast.this_machine.own_configuration import (
+    AddressMarker,
+    has_address_marker,
+    is_added_address,
     is_primary_address,
     is_vip_without_static_address,
     locate_address_marker,
@@ -63,6 +71,7 @@ COROSYNC_CONF = "/etc/corosync/corosync.conf"
 _LINK = re.compile(r"^\s*ring[0-7]_addr\s*:\s*(\S+)", re.MULTILINE)
 
 _Place = tuple[Interface, InterfaceAddress]
+_HasRoute = Callable[[str, IPv6Network], bool]
 _GetInterfaces = Callable[[], tuple[Interface, ...]]
 
 
@@ -167,13 +176,13 @@ def _probe_addresses(starts: Sequence[_Start]) -> None:
 def _add_addresses(starts: Sequence[_Start]) -> None:
     """Add the missing addresses in order, up to the first that fails."""
     missing = {start.call: start.missing for start in starts if start.missing}
-    for call, (interface, _) in missing.items():
-        if not _has_static_address(call, interface):
-            set_marker(locate_address_marker(str(call.address), call.root_prefix))
+    has_route = cache(has_direct_route)
+    options = {call: _mark_address(call, *place, has_route) for call, place in missing.items()}
     known: tuple[Interface, ...] = ()
     if len(missing) > 1:
         try_adding_addresses(
-            [(interface, call.address, prefix) for call, (interface, prefix) in missing.items()]
+            [(interface, call.address, prefix) for call, (interface, prefix) in missing.items()],
+            list(options.values()),
         )
         known = interfaces()
     for start in starts:
@@ -184,15 +193,50 @@ def _add_addresses(starts: Sequence[_Start]) -> None:
             elif start.missing:
                 interface, prefix = start.missing
                 if not _find_valid_assignments(known, call.wanted):
-                    _add_virtual_ip(interface, call.wanted, prefix)
+                    _add_virtual_ip(interface, call.wanted, prefix, options[call])
                 contract.log_line(call.out, f'{call.address}/{prefix} added to "{interface.name}"')
         if call.error:
             return
 
 
-def _add_virtual_ip(interface: Interface, wanted: VirtualIpConfig, prefix: int) -> None:
+def _mark_address(
+    call: AddressCall, interface: Interface, prefix: int, has_route: _HasRoute
+) -> tuple[str, ...]:
+    """Set the markers of an address that is about to be added, and return the options to add it with.
+
+    The kernel takes any direct route to the subnet of an IPv6 address for that address's own, and replaces or deletes
+    it at a renewal or a removal. `noprefixroute` protects a route of another origin, such as a router advertisement.
+    """
+    address, markers = call.address, [AddressMarker.ADDED]
+    options = list_address_options(address)
+    if not _has_static_address(call, interface):
+        markers.append(AddressMarker.STANDALONE)
+    needs_route = address.version == 6 and prefix < 128 and not _has_prefix_route_owner(call, interface)
+    if needs_route and has_route(interface.name, IPv6Network((address, prefix), strict=False)):
+        markers.append(AddressMarker.FOREIGN_ROUTE)
+        options = (*options, "noprefixroute")
+    else:  # a recovery may find the marker of a route that has gone
+        with suppress(OSError):
+            locate_address_marker(AddressMarker.FOREIGN_ROUTE, str(address), call.root_prefix).unlink()
+    for marker in markers:
+        set_marker(locate_address_marker(marker, str(address), call.root_prefix))
+    return options
+
+
+def _has_prefix_route_owner(call: AddressCall, interface: Interface) -> bool:
+    """Return whether another address of the interface accounts for the route to the subnet of a virtual IP."""
+    return any(
+        other.shares_subnet_with(call.address)
+        and not has_address_marker(AddressMarker.FOREIGN_ROUTE, other.local, call.root_prefix)
+        for other in interface.addresses
+    )
+
+
+def _add_virtual_ip(
+    interface: Interface, wanted: VirtualIpConfig, prefix: int, options: Sequence[str]
+) -> None:
     try:
-        add_address(interface, wanted.address, prefix)
+        add_address(interface, wanted.address, prefix, options)
     except contract.OperationError:
         if not _find_valid_assignments(interfaces(), wanted):  # unless it was added concurrently
             raise
@@ -251,9 +295,9 @@ def _plan_stop(call: AddressCall, get_interfaces: _GetInterfaces) -> Sequence[_P
         return ()
     places = find_vip_assignments(get_interfaces(), call.wanted)
     if not places:
-        _remove_address_marker(call)
+        _remove_address_markers(call)
     for interface, found in places if contract.is_precautionary_stop(call.env) else ():
-        if is_primary_address(found, interface.addresses) and not is_vip_without_static_address(
+        if is_primary_address(found, interface.addresses) and not is_added_address(
             str(address), call.root_prefix
         ):
             contract.fail_precautionary_stop(f'{address} is a primary address of "{interface.name}"')
@@ -290,12 +334,13 @@ def _remove_addresses(assigned: Mapping[AddressCall, Sequence[_Place]]) -> None:
         for interface, found in places:
             text = f'{call.address}/{found.prefix} removed from "{interface.name}"'
             contract.report_removed_by_stop(call.env, call.out, text)
-        _remove_address_marker(call)
+        _remove_address_markers(call)
 
 
-def _remove_address_marker(call: AddressCall) -> None:
-    with suppress(OSError):
-        locate_address_marker(str(call.address), call.root_prefix).unlink()
+def _remove_address_markers(call: AddressCall) -> None:
+    for marker in AddressMarker:
+        with suppress(OSError):
+            locate_address_marker(marker, str(call.address), call.root_prefix).unlink()
 
 
 def _status(companions: Sequence[AddressCall], env: Mapping[str, str], out: TextIO) -> None:

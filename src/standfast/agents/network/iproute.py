@@ -3,8 +3,9 @@
 Source: ip-address(8), ip-route(8), ss(8).
 """
 
+from collections.abc import Sequence
 from contextlib import suppress
-from ipaddress import ip_address, ip_interface
+from ipaddress import IPv6Network, ip_address, ip_interface
 from pathlib import Path
 
 from standfast.agents.contract import PROGRAM_PATH, Exit, OperationError
@@ -24,11 +25,21 @@ def default_route() -> tuple[Address | None, str]:
     return None, ""
 
 
-def add_address(interface: Interface, address: Address, prefix: int) -> None:
-    """Put the address on the interface."""
+def has_direct_route(interface: str, subnet: IPv6Network) -> bool:
+    """Return whether the interface has a route without a gateway to exactly this subnet."""
+    routes = parse_routes(_run_ip("-6", "-json", "route", "show", "exact", str(subnet)))
+    return any(route.interface == interface and not route.gateway for route in routes)
+
+
+def list_address_options(address: Address) -> tuple[str, ...]:
+    """Return the options of `ip address add` for a virtual IP."""
     # The neighbours were asked before. With the kernel's own detection, no program could use an IPv6 address for
     # a second or two. A deprecated address is not chosen as the source of the node's own connections (RFC 6724).
-    options = ("nodad", "preferred_lft", "0") if address.version == 6 else ()
+    return ("nodad", "preferred_lft", "0") if address.version == 6 else ()
+
+
+def add_address(interface: Interface, address: Address, prefix: int, options: Sequence[str]) -> None:
+    """Put the address on the interface."""
     _run_ip("address", "add", f"{address}/{prefix}", "dev", interface.name, *options)
 
 

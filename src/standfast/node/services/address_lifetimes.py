@@ -4,7 +4,8 @@ The expiry of an address must take nothing else with it. By default, the kernel 
 
 - The secondary IPv4 addresses of a primary one. `promote_secondaries` prevents that.
 - The route to an IPv6 subnet, which all addresses of that subnet on an interface share. A lifetime for fd00::150/64
-  would also become that of the route of the static address fd00::1/64. `noprefixroute` prevents that.
+  would also become that of the route of the static address fd00::1/64. `noprefixroute` prevents that. Where the
+  route has another origin, such as a router advertisement, the ip agent has set that flag, and it stays.
 
 See docs/dev/decisions/address-lifetimes.md.
 """
@@ -23,9 +24,11 @@ from standfast.conf.syntax.values import parse_zone
 from standfast.linux.address_table import FOREVER, AddressFlag, AddressTable, KernelAddress, KernelLink
 from standfast.resources.resource import ResourceNode
 from standfast.this_machine.own_configuration import (
+    AddressMarker,
+    has_address_marker,
+    is_added_address,
     is_primary_address,
     is_real_server_vip,
-    is_vip_without_static_address,
 )
 
 # During a stop, a renewal could race with the agent's removal. Only a stop that is stuck gets this close to the expiry.
@@ -97,7 +100,7 @@ class AddressLifetimes:
                     if address.key in selected and address.valid_s != lifetime_s:
                         self._renew(table, address, lifetime_s, lasting_subnets)
                     elif address.key in self._expiring and address.key not in selected:
-                        _make_permanent(table, address)
+                        table.set_lifetime(address, FOREVER, self._get_original_flags(address))
                         self._expiring.remove(address.key)
 
     def make_inherited_permanent(self, inherited: Collection[VirtualIp]) -> None:
@@ -107,7 +110,7 @@ class AddressLifetimes:
             table = self._open_table()
             for address in table.list_addresses():
                 if address.local in names and address.valid_s != FOREVER:
-                    _make_permanent(table, address)
+                    table.set_lifetime(address, FOREVER, self._get_original_flags(address))
 
     def close(self) -> None:
         """Close the connection to the kernel. Lifetimes keep running."""
@@ -141,12 +144,20 @@ class AddressLifetimes:
         return selected
 
     def _is_virtual(self, address: KernelAddress, of_interface: list[KernelAddress]) -> bool:
-        """Return False for an address that the ip agent cannot have added, such as the node's static address."""
+        """Return True if the ip agent has added an address, or if one that it found is not the node's static address."""
+        if is_added_address(address.local, self._prefix):
+            return True
         if address.is_ipv6 and address.valid_s == FOREVER and address.flags & AddressFlag.NOPREFIXROUTE:
             return False
-        return is_vip_without_static_address(address.local, self._prefix) or not is_primary_address(
-            address, of_interface
-        )
+        return not is_primary_address(address, of_interface)
+
+    def _get_original_flags(self, address: KernelAddress) -> int:
+        """Return the flags of an address without those that a renewal has set."""
+        if address.is_ipv6 and not has_address_marker(
+            AddressMarker.FOREIGN_ROUTE, address.local, self._prefix
+        ):
+            return address.flags & ~AddressFlag.NOPREFIXROUTE.value
+        return address.flags
 
     def _renew(
         self,
@@ -155,9 +166,8 @@ class AddressLifetimes:
         lifetime_s: int,
         lasting_subnets: Collection[tuple[int, IPv6Network]],
     ) -> None:
-        flags = address.flags
+        flags = self._get_original_flags(address)
         if address.is_ipv6:
-            flags &= ~AddressFlag.NOPREFIXROUTE.value
             if _get_subnet(address) in lasting_subnets:
                 flags |= AddressFlag.NOPREFIXROUTE
         elif address.valid_s == FOREVER and address.prefix < 32 and not flags & AddressFlag.SECONDARY:
@@ -173,11 +183,6 @@ class AddressLifetimes:
             if failure.errno not in self._logged_errors:
                 self._logged_errors.add(failure.errno)
                 logger.warning("address.lifetime-not-set", extra={"reason": str(failure)})
-
-
-def _make_permanent(table: AddressTable, address: KernelAddress) -> None:
-    flags = address.flags & ~AddressFlag.NOPREFIXROUTE.value if address.is_ipv6 else address.flags
-    table.set_lifetime(address, FOREVER, flags)
 
 
 def _get_subnet(address: KernelAddress) -> tuple[int, IPv6Network]:
