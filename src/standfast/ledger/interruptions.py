@@ -13,7 +13,7 @@ from standfast.ledger.endpoint_outages import add_endpoint_outages
 from standfast.ledger.freezes import find_freezes, find_maintenance_periods
 from standfast.ledger.last_alive import SOON_MS, LastAliveIndex, ServiceEndTime
 from standfast.ledger.line_fields import get_reason
-from standfast.ledger.log_continuity import LogContinuityTracker, get_founding_view
+from standfast.ledger.log_continuity import LogContinuityTracker, find_one_sided_losses, get_founding_view
 from standfast.ledger.service_state import (
     DOWN,
     UP,
@@ -30,7 +30,7 @@ from standfast.ledger.split_brain import ServingInstance, follow_serving_instanc
 from standfast.ledger.unconfirmed_runs import join_unconfirmed_runs
 from standfast.wire import ledger
 from standfast.wire.reason_encoding import encode_reason
-from standfast.wire.reasons import DAEMON_HUNG, EXPULSIONS, OWNER_LOST, ReasonCode
+from standfast.wire.reasons import DAEMON_HUNG, EXPULSIONS, NO_REASON, OWNER_LOST, Reason, ReasonCode
 
 MISSED_MS = 10_000  # maximum time until a node failure is detected and logged
 FIRST_CHECK_MS = 2000  # within this time, a new daemon notices that an adopted process is gone
@@ -79,9 +79,13 @@ class _OutageTracker:
         self._log = LogContinuityTracker()
         # the latest stall, which may have delayed the detection of a loss
         self._woke: ledger.LedgerLine | None = None
+        self._woke_ms: dict[str, int] = {}  # by node: the end of its latest stall
         self._unwatched: dict[str, int] = {}  # by node: since when its services have been unmonitored
         self._online: set[str] = set()  # nodes whose current daemon has been an active member
         self._released: dict[str, set[str]] = {}  # by lost, unfenced node: the services it may still run
+        self._losses: dict[str, ledger.LedgerLine] = {}  # by node: its latest loss
+        # By the ID of a loss that its node never noticed: when the two nodes met again.
+        self._merge_ms = {loss.id: merge.at_ms for loss, merge in find_one_sided_losses(lines)}
         self._alive_ms = 0  # when the cluster is known to have worked before it restarted
 
     def list_outages(self) -> tuple[Interruption, ...]:
@@ -114,7 +118,7 @@ class _OutageTracker:
         if isinstance(known, ServiceDown) and self._is_overtaken_by_failure(known, line):
             return
         if line.event in UP or (line.event in _LOCAL_UP_EVENTS and isinstance(known, ServiceDown)):
-            if isinstance(known, ServiceDown) and known.has_run:
+            if isinstance(known, ServiceDown) and known.has_run and not self._was_never_stopped(known, line):
                 self._end_outage(
                     self._allow_for_released_instance(known.begun, line), line, line.at_ms, line.node
                 )
@@ -171,6 +175,36 @@ class _OutageTracker:
         if is_released and end.node != begun.source and get_reason(end).code is ReasonCode.FOUND_RUNNING:
             return replace(begun, less_ms=end.at_ms - begun.from_ms)
         return begun
+
+    def _get_loss_reason(self, node: str) -> Reason:
+        return get_reason(self._losses[node]) if node in self._losses else NO_REASON
+
+    def _is_released(self, outage: Interruption) -> bool:
+        """Return True if the instance with which an outage began was released, and is not known to have stopped."""
+        return outage.service in self._released.get(outage.source, ())
+
+    def _was_never_stopped(self, known: ServiceDown, end: ledger.LedgerLine) -> bool:
+        """Return True if the node of a released instance reports that it still runs, and nothing suggests a stall."""
+        source = known.begun.source
+        return (
+            self._is_released(known.begun)
+            and (end.node, get_reason(end).code) == (source, ReasonCode.FOUND_RUNNING)
+            and known.begun.first.event in ("member.lost", "service.stopped")
+            and self._get_loss_reason(source) not in (NO_REASON, DAEMON_HUNG)
+            and self._woke_ms.get(source, 0) < known.begun.from_ms
+        )
+
+    def _may_have_served(self, outage: Interruption, target: str) -> bool:
+        """Return True if only the daemon of the outage's node is known to have failed, and nothing stopped the service.
+
+        An address then answers until it expires, shortly before another node adds it.
+        """
+        if self._get_loss_reason(outage.source) not in (DAEMON_HUNG, ReasonCode.DAEMON_TIMED_OUT()):
+            return False
+        has_resumed = target == outage.source and all(line.event == "member.lost" for line in outage.lines)
+        return has_resumed or (
+            self._is_released(outage) and outage.first.event in ("member.lost", "service.stopped")
+        )
 
     def follow_instance(self, start: ledger.LedgerLine) -> None:
         """Continue with the instance of a service that is serving on one side of a split-brain."""
@@ -322,12 +356,16 @@ class _OutageTracker:
                     self._mark_still_running(service, state, line)
                 elif _is_stop_unconfirmed(state):
                     self._now[service] = replace(state, is_refuted=True)
+        for node, loss in self._losses.items() if self._log.has_view_changed else ():
+            if loss.id in self._merge_ms and self._merge_ms[loss.id] == line.at_ms:
+                self._unwatched.pop(node, None)  # it has been a member throughout
         self._alive_ms = max(self._alive_ms, line.at_ms)
 
     def _apply_node_event(self, line: ledger.LedgerLine) -> None:
         """Apply a node event: a loss, a return, or the node's report about itself."""
         if line.event == "member.lost":
             self._log.record_node_loss(line)
+            self._losses[line.subject] = line
             self._handle_expulsion(line)
         elif line.event == "services.killed":
             self._killed_ms[line.subject] = line.at_ms
@@ -469,7 +507,7 @@ class _OutageTracker:
 
     def _handle_stall(self, line: ledger.LedgerLine) -> None:
         """Handle a node's stall. Its services stalled too, unless only the daemon was affected."""
-        self._woke = line
+        self._woke, self._woke_ms[line.subject] = line, line.at_ms
         for service, state in self._now.items():
             if isinstance(state, ServiceUp) and line.subject in (state.node, state.source):
                 begun = begin_interruption(
@@ -499,6 +537,11 @@ class _OutageTracker:
         self._now[service] = ServiceUp(node, seen_ms, is_recorded=state.is_recorded)
         if state.woke_ms is not None:
             self._end_outage(state.begun, line, state.woke_ms, node)
+        elif merge_ms := self._merge_ms.get(state.begun.first.id):
+            # Its clients may have been cut off together with the other node.
+            self._end_outage(
+                replace(state.begun, less_ms=merge_ms - state.begun.from_ms), line, merge_ms, node
+            )
 
     def _end_outage(self, begun: Interruption, line: ledger.LedgerLine, until_ms: int, target: str) -> None:
         lines = tuple(begun.lines) if begun.lines[-1] is line else (*begun.lines, line)
@@ -513,6 +556,8 @@ class _OutageTracker:
         if count and begun.first.event in ("member.lost", ledger.WOKE):
             # An operator may have moved the service away from that node.
             late_ms = max(late_ms, (self._maintenance[count - 1].until_ms or until_ms) - from_ms)
+        if self._may_have_served(begun, target):
+            late_ms = until_ms - from_ms
         less_ms = min(late_ms + estimate_unreported_uptime_ms(lines, self._signs), until_ms - from_ms)
         told = replace(begun, from_ms=from_ms, until_ms=until_ms, target=target, lines=lines, less_ms=less_ms)
         self._ended.append(told)

@@ -70,6 +70,26 @@ def find_mutual_losses(lines: Iterable[LedgerLine]) -> Iterator[tuple[LedgerLine
                 yield first, line
 
 
+def find_one_sided_losses(lines: Iterable[LedgerLine]) -> Iterator[tuple[LedgerLine, LedgerLine]]:
+    """Yield each loss that the lost node never noticed, with the event by which that node's log continued instead.
+
+    A node that was stalled, or cut off only briefly, goes straight to the merge. It sees only that its peer's daemon
+    restarts, in the epoch in which the peer had recorded the loss.
+    """
+    losses: dict[str, LedgerLine] = {}  # by epoch
+    for line in lines:
+        if is_founding_event(line):  # a new cluster may repeat an epoch
+            losses.clear()
+        if line.event == "member.lost":
+            losses.setdefault(_get_epoch(line), line)
+        elif (
+            line.event == "member.away"
+            and (loss := losses.get(_get_epoch(line)))
+            and _is_mutual_loss(loss, line)
+        ):
+            yield loss, line
+
+
 def _is_mutual_loss(first: LedgerLine, second: LedgerLine) -> bool:
     """Return True if two losses of the same epoch were recorded by different partitions."""
     return first.subject != second.subject and get_founding_view(first) != get_founding_view(second)

@@ -17,7 +17,12 @@ from msgspec.structs import replace
 
 from standfast.ledger.last_alive import is_successful_fencing
 from standfast.ledger.line_fields import get_reason
-from standfast.ledger.log_continuity import find_mutual_losses, get_founding_view, is_founding_event
+from standfast.ledger.log_continuity import (
+    find_mutual_losses,
+    find_one_sided_losses,
+    get_founding_view,
+    is_founding_event,
+)
 from standfast.ledger.service_state import DOWN
 from standfast.wire import ledger
 from standfast.wire.ledger import LedgerLine
@@ -213,9 +218,9 @@ def _is_release(line: LedgerLine, split: _Split) -> bool:
 
 
 def _find_splits(lines: Sequence[LedgerLine]) -> list[_Split]:
-    """Return the splits in order: two nodes lost each other, or one formed a cluster while the other had one."""
+    """Return the splits in order: a node lost another that went on, or formed a cluster while the other had one."""
     splits = []
-    for first, second in find_mutual_losses(lines):
+    for first, second in (*find_mutual_losses(lines), *find_one_sided_losses(lines)):
         views = {get_founding_view(first): second.subject, get_founding_view(second): first.subject}
         splits.append(_measure_split(lines, first.at_ms, views))
     view = former_view = 0

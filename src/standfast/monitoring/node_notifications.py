@@ -309,10 +309,10 @@ def _has_fencing(incident: Incident, result: LedgerLine) -> bool:
 def _list_reported_outages(incident: Incident) -> list[Outage]:
     """Return the unplanned outages, without the repetitions of a crash loop, which is reported as a lasting problem.
 
-    A stall that the cluster has tolerated is left out too: the event log has it only as a possible outage.
+    A stall after which the service still runs on its node is left out too, if it is only a possible outage.
     So is a copy that failed with its primary: it can return much later, and is reported as a problem until then.
     """
-    outages = [outage for outage in incident.outages if outage.ms or outage.root_event != WOKE]
+    outages = [outage for outage in incident.outages if not _is_possible_stall(outage)]
     repeated = {outage.root_id for group in group_repeated_outages(outages) for outage in group[1:]}
     reported = [
         outage
@@ -325,6 +325,15 @@ def _list_reported_outages(incident: Incident) -> list[Outage]:
     clones = {get_configured_name(name) for name in names if is_primary(name)}
     copies = {name for name in names if is_copy(name) and get_configured_name(name) in clones}
     return [outage for outage in reported if outage.service not in copies]
+
+
+def _is_possible_stall(outage: Outage) -> bool:
+    """Return True if a service may have served throughout a stall of its node, tolerated or not, and has not moved."""
+    if outage.root_event == WOKE:
+        return not outage.ms
+    return (
+        outage.root_event == "member.lost" and outage.target == outage.source and outage.less_ms >= outage.ms
+    )
 
 
 def _build_outage_occurrence(outage: Outage, incident: int, *, is_latest: bool) -> Occurrence:

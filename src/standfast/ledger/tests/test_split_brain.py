@@ -2,12 +2,17 @@
 
 from operator import attrgetter
 
+import pytest
+from msgspec.structs import replace
+
 from standfast.ledger.interruptions import find_interruptions
+from standfast.ledger.report import build_report
 from standfast.ledger.split_brain import find_overlaps
+from standfast.monitoring.node_notifications import list_occurrences
 from standfast.wire import ledger
 from standfast.wire.ledger import LedgerLine
 from standfast.wire.reason_encoding import encode_reason
-from standfast.wire.reasons import OWNER_LOST, ReasonCode
+from standfast.wire.reasons import DAEMON_HUNG, OWNER_LOST, ReasonCode
 
 WEB = "service:web"
 UNRESPONSIVE = encode_reason(ReasonCode.UNRESPONSIVE())
@@ -89,6 +94,47 @@ def test_stalled_owner_serves_only_once_it_has_resumed() -> None:
     loss = logged(OWNER, 16, "member.lost", "node2", reason=UNRESPONSIVE)
 
     assert list_outages(*TAKEOVER, woke, loss, SECOND_INSTANCE) == [(10_000, 15_000)]
+
+
+def lose_unnoticed(reason: str, *own: LedgerLine) -> list[LedgerLine]:
+    """Return the events of a loss that only node2 records. The nodes meet again at second 15."""
+    lines = (
+        *(replace(line, reason=reason) if line.event == "member.lost" else line for line in TAKEOVER),
+        *own,
+        replace(logged(OWNER, 10, "member.away", "node2"), at_ms=15_000),
+        local("node2", 18, ledger.DAEMON_STARTED, "node2", took_ms=2500),
+        logged("3.4", 19, "member.joined", "node2"),
+        logged("3.4", 20, "member.online", "node2"),
+    )
+    return sorted(lines, key=attrgetter("at_ms"))
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        lose_unnoticed(UNRESPONSIVE),
+        lose_unnoticed(encode_reason(DAEMON_HUNG), local("node1", 15, ledger.WOKE, "node1", silent_ms=6000)),
+    ],
+    ids=["short link loss", "hung daemon"],
+)
+def test_loss_that_the_owner_never_noticed_is_a_possible_outage_that_has_ended(
+    lines: list[LedgerLine],
+) -> None:
+    report = build_report(lines, 0, 60_000)
+
+    assert [(outage.from_ms, outage.until_ms, outage.less_ms) for outage in report.outages] == [
+        (10_000, 15_000, 5000)
+    ]
+    assert [absence.node for absence in report.absences] == ["node2"]
+    assert list_occurrences(lines, 0) == ()
+
+
+def test_pause_that_the_owner_never_noticed_is_an_outage() -> None:
+    lines = lose_unnoticed(UNRESPONSIVE, local("node1", 15, ledger.WOKE, "node1", silent_ms=6000))
+
+    assert [occurrence.text for occurrence in list_occurrences(lines, 0)] == [
+        "service:web was down for 5.0 to 6.0 s and started again on node1"
+    ]
 
 
 def test_overlap_ends_with_either_instance_and_may_be_open() -> None:
