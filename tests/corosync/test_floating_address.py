@@ -34,6 +34,7 @@ ROUTER = "10.1.4.253"
 COROSYNC = "udp dport 5405"
 CONFLICT = f"another machine answers for {ADDRESS}"
 MERGE_MS_MAX = 2000
+FORWARD_DELAY_MS = 30_000  # the listening and learning states of the spanning tree protocol
 # Without periodic monitors, only the merge can cause an announcement.
 _RESOURCES = "".join(
     f'<ip address="{address}"><action name="status" depth="*" interval="1h"/></ip>' for address in ADDRESSES
@@ -382,8 +383,25 @@ def test_backup_that_routes_through_the_virtual_ip_takes_it_over(edge: Edge) -> 
 
 
 @pytest.mark.long
+def test_node_behind_a_switch_port_with_spanning_tree_never_adds_the_address(edge: Edge) -> None:
+    edge.place_services("vapp1")
+    before = [edge.list_periods(address) for address in ADDRESSES]
+    edge.lab.kill("vapp2")
+    for other in ("vapp1", "core"):
+        edge.lab.cut("vapp2", other)
+    booted_ms = now_ms()
+    edge.boot("vapp2")
+    edge.passes(booted_ms + FORWARD_DELAY_MS - now_ms())
+    edge.lab.heal()
+    edge.await_merge()
+    assert [edge.list_periods(address) for address in ADDRESSES] == before
+    for client in edge.clients:
+        assert "vapp2" not in {probe.node for probe in client.probes(booted_ms)}
+
+
+@pytest.mark.long
 @pytest.mark.parametrize(("holder", "booting"), [NAMES, NAMES[::-1]])
-def test_node_behind_a_slow_switch_port_does_not_displace_the_holder(
+def test_node_that_starts_alone_in_a_silent_network_adds_the_address_but_does_not_displace_the_holder(
     edge: Edge, holder: str, booting: str
 ) -> None:
     def list_own_periods() -> list[OwnershipPeriod]:

@@ -8,11 +8,13 @@ BYTES_MAX = 64 * 1024  # of a request or a result
 class LookAround(Struct, frozen=True, kw_only=True):
     """A probe request: `services` are the service addresses whose link is checked, `others` the peer's addresses.
 
-    If `others` is empty, only the router is probed, which responds immediately.
+    If `others` is empty, only the router is probed, which responds immediately. With `listen_ms`, the probe also waits
+    that long for a packet of another machine on the links of the services.
     """
 
     services: tuple[str, ...] = ()
     others: tuple[str, ...] = ()
+    listen_ms: int = 0
 
 
 class Surroundings(Struct, frozen=True, kw_only=True):
@@ -28,6 +30,10 @@ class Surroundings(Struct, frozen=True, kw_only=True):
 
 
 class NetworkProbe(Surroundings, frozen=True, kw_only=True):
-    """A probe result with the networks in which this machine has an address of its own; None if they are unknown."""
+    """A probe result with the networks in which this machine has an address of its own; None if they are unknown.
+
+    `is_silent` means that the probe has listened on the links of the services, and heard no other machine.
+    """
 
     networks: tuple[str, ...] | None = None
+    is_silent: bool = False

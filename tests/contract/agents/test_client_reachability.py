@@ -11,7 +11,7 @@ from tests.contract.agents.network import Cable
 from tests.support.waiting import eventually
 
 from standfast.wire.agent_calls import LOOK_AROUND, RunAgent
-from standfast.wire.client_reachability import LookAround, Surroundings
+from standfast.wire.client_reachability import LookAround, NetworkProbe, Surroundings
 
 ROUTER, OTHER, SERVICE = "10.1.4.202", "10.1.4.203", "10.1.4.150"
 ROUTER_6 = "fe80::1"
@@ -27,13 +27,13 @@ def server(link: Cable) -> Iterator[ForkServer]:
     server.close()
 
 
-def look(server: ForkServer, request: LookAround = REQUEST) -> Surroundings:
+def look(server: ForkServer, request: LookAround = REQUEST, kind: type = Surroundings) -> Surroundings:
     run = RunAgent(
         id=1, agent=LOOK_AROUND, operation="", environment=(("PATH", "/usr/sbin:/usr/bin:/sbin:/bin"),)
     )
     _, exited, output = server.run(run, given=json.encode(request))
     assert exited.status == 0, output
-    return json.decode(output, type=Surroundings)
+    return json.decode(output, type=kind)
 
 
 def test_router_answers_and_a_dead_machine_does_not(link: Cable, server: ForkServer) -> None:
@@ -53,6 +53,23 @@ def test_silent_router_is_told_from_none(link: Cable, server: ForkServer) -> Non
     assert look(server) == Surroundings(router=ROUTER, other_answers=False)
     link.node.ip("route", "delete", "default")
     assert look(server) == Surroundings(other_answers=False)
+
+
+@pytest.mark.parametrize("address", [SERVICE, "fd00:4::150"])
+def test_link_is_silent_until_a_client_asks_for_an_address(
+    link: Cable, server: ForkServer, address: str
+) -> None:
+    def is_silent() -> bool:
+        return look(server, LookAround(services=(address,), listen_ms=1500), NetworkProbe).is_silent
+
+    link.node.ip("route", "delete", "default")
+    assert is_silent()
+    client = f"import socket\nwhile True: socket.socket({2 if address == SERVICE else 10}).connect_ex(({address!r}, 80))"
+    with subprocess.Popen([*link.peer.enter, sys.executable, "-c", client]) as asking:
+        try:
+            assert eventually(lambda: not is_silent())
+        finally:
+            asking.kill()
 
 
 def route_through(link: Cable, router: str) -> None:

@@ -4,8 +4,12 @@ The daemon runs it when one of two nodes misses the other.
 During an upgrade, a fork server of protocol 2 may import this file, so it can use only what that release's modules have.
 """
 
+import select
+import socket
 import threading
+import time
 from collections.abc import Iterable
+from contextlib import ExitStack
 from ipaddress import ip_address, ip_interface
 from typing import TextIO
 
@@ -22,6 +26,9 @@ from standfast.wire.client_reachability import BYTES_MAX, LookAround, Surroundin
 ADDRESSES_MAX = 8  # limit on peer addresses, which are probed in parallel
 ROUNDS = 2  # probes per address
 
+_ALL_PROTOCOLS, _IPV4, _ARP, _IPV6 = 0x0003, 0x0800, 0x0806, 0x86DD
+_IPV6_SOURCE = slice(8, 10)  # the beginning of the source address in an IPv6 header
+
 
 def main(given: TextIO, out: TextIO) -> int:
     """Answer one request. Results that cannot be determined are left unknown."""
@@ -29,6 +36,10 @@ def main(given: TextIO, out: TextIO) -> int:
     try:
         # This is a NetworkProbe, a record that earlier releases lack.
         seen = to_builtins(probe_reachability(request)) | {"networks": _list_own_networks(request.services)}
+        if listen_ms := getattr(request, "listen_ms", 0):  # the records of earlier releases lack it
+            seen["is_silent"] = _is_silent(
+                _find_service_interfaces(interfaces(), request.services), listen_ms
+            )
     except OperationError:
         seen = Surroundings()
     out.write(json.encode(seen).decode())
@@ -51,6 +62,37 @@ def probe_reachability(request: LookAround) -> Surroundings:
         router="" if gateway is None or gateway not in found else str(gateway),
         router_answers=bool(router),
         other_answers=any(found.get(address) for _, address in asked) if asked else None,
+    )
+
+
+def _is_silent(serving: Iterable[Interface], listen_ms: int) -> bool:
+    """Return True if these links are known to have received no packet of another machine in this time.
+
+    A switch port that does not forward yet still sends the switch's own frames, so only ARP and IP count, and no IPv6
+    packet with a link-local or unspecified source.
+    """
+    deadline_s = time.monotonic() + listen_ms / 1000
+    try:
+        with ExitStack() as stack:
+            links = []
+            for interface in (each for each in serving if each.asks_neighbours):
+                links.append(stack.enter_context(socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, 0)))
+                links[-1].bind((interface.name, _ALL_PROTOCOLS))
+            while links and (left_s := deadline_s - time.monotonic()) > 0:
+                if any(map(_receives_forwarded_packet, select.select(links, [], [], left_s)[0])):
+                    return False
+            return bool(links)
+    except OSError:
+        return False
+
+
+def _receives_forwarded_packet(link: socket.socket) -> bool:
+    """Read one packet, and return whether it has come through the switch. Raises OSError."""
+    packet, (_, protocol, direction, *_) = link.recvfrom(64)
+    if direction == socket.PACKET_OUTGOING:
+        return False
+    return protocol in (_IPV4, _ARP) or (
+        protocol == _IPV6 and packet[_IPV6_SOURCE] not in (b"\xfe\x80", b"\0\0")
     )
 
 

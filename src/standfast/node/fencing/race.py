@@ -52,6 +52,7 @@ ROUTER_S = 30.0  # interval between router probes while the peer is a member
 TOKENS = 2.5  # minimum of that interval in token timeouts; an isolated node may not detect the loss sooner
 RESET_AFTER_S = 1800.0  # surviving this long after fencing an unseen peer shows that there is no fence loop
 PROBE_MS_MAX = 2_000  # timeout of the network probe, which normally takes 0.1 s
+LISTEN_MS = 1_500  # longer than the interval at which a machine repeats an ARP request
 WRITE_S_MAX = 10.0
 _OFF = frozenset(("0", "no", "off", "false"))  # values of monitor_link
 
@@ -216,6 +217,11 @@ class FenceRaceArbiter:
             other_is_off=is_off,
         )
 
+    async def is_network_silent(self, state: ClusterState, cancel: asyncio.Future[None]) -> bool:
+        """Return True if no other machine is heard on the links of the virtual IPs within LISTEN_MS."""
+        request = LookAround(services=_list_monitored_ips(state), listen_ms=LISTEN_MS)
+        return (await probe_network(self._executor, self._path, request, cancel)).is_silent
+
     def _is_two_node_peer_member(self, state: ClusterState) -> bool:
         other = find_two_node_peer(state, self._me)
         return other is not None and state.member(other) is not None
@@ -265,7 +271,7 @@ async def probe_network(
         arguments=("status",),  # read-only actions also run on a full disk
         environment=(("PATH", path),),
         stdin=json.encode(request),
-        timeout_ms=PROBE_MS_MAX,
+        timeout_ms=PROBE_MS_MAX + request.listen_ms,
         record="look-around",
     )
     outcome = await executor.run(order, cancel)
