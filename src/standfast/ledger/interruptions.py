@@ -210,6 +210,10 @@ class _OutageTracker:
         """Continue with the instance of a service that is serving on one side of a split-brain."""
         known = self._now.get(start.subject)
         if isinstance(known, ServiceDown) and known.is_assumed and known.begun.source == start.node:
+            if known.woke_ms is None and (merge_ms := self._merge_ms.get(known.begun.first.id)):
+                # The node's clients may have been cut off for as long as its peer was.
+                possible = replace(known.begun, less_ms=merge_ms - known.begun.from_ms)
+                self._end_outage(possible, start, merge_ms, start.node)
             self._mark_still_running(start.subject, known, start)
             return
         if isinstance(known, ServiceDown) and known.has_run:
@@ -537,11 +541,6 @@ class _OutageTracker:
         self._now[service] = ServiceUp(node, seen_ms, is_recorded=state.is_recorded)
         if state.woke_ms is not None:
             self._end_outage(state.begun, line, state.woke_ms, node)
-        elif merge_ms := self._merge_ms.get(state.begun.first.id):
-            # Its clients may have been cut off together with the other node.
-            self._end_outage(
-                replace(state.begun, less_ms=merge_ms - state.begun.from_ms), line, merge_ms, node
-            )
 
     def _end_outage(self, begun: Interruption, line: ledger.LedgerLine, until_ms: int, target: str) -> None:
         lines = tuple(begun.lines) if begun.lines[-1] is line else (*begun.lines, line)

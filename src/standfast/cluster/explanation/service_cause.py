@@ -1,9 +1,12 @@
 """The fields of a service's status that say why it is not running, and whether an operator intends that."""
 
+from collections.abc import Iterable
+
 from msgspec.structs import replace
 
 from standfast.alerting.legacy_failures import find_failure_cause
 from standfast.cluster.impairment import find_impairment_cause
+from standfast.cluster.replication.replica import Session
 from standfast.cluster.services.probation_end import is_recovery_unconfirmed
 from standfast.cluster.state import ClusterState, is_vacating
 from standfast.conf.instances import is_copy, is_primary, make_primary_name
@@ -16,9 +19,10 @@ from standfast.services.scheduler.placement import find_unmet_dependency
 from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.proposal import Start
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
+from standfast.wire.control.protocol import ServiceStatus
 from standfast.wire.health import AgentFailure, Cause, CauseKind
 from standfast.wire.protocol_versions import AGENT_FAILURE_SINCE
-from standfast.wire.reasons import Reason, ReasonCode
+from standfast.wire.reasons import OWNER_LOST, Reason, ReasonCode
 from standfast.wire.withheld import make_reason_public
 
 _PLANNED_GOALS = frozenset({Goal.FAILBACK, Goal.RECONFIGURE, Goal.REMOVE})
@@ -103,6 +107,32 @@ def _build_cause(kind: CauseKind, reason: Reason | str, node: str = "") -> Cause
     """Return the cause for a reason, or for a text that quotes no program."""
     public = reason if isinstance(reason, str) else make_reason_public(reason)
     return Cause(kind=kind.value, text=str(reason), node=node, public_text=str(public))
+
+
+def mark_unwatched_services(rows: Iterable[ServiceStatus], session: Session) -> tuple[ServiceStatus, ...]:
+    """Return the rows with an unknown state for each released service that a node without a daemon may still run.
+
+    That node's corosync answers, so its machine works, and no other node has taken the service over. The
+    instances of a clone are left as they are, because the cluster no longer counts on those of a lost node.
+    """
+    state, view = session.state, session.view
+    assert state is not None
+    daemonless = {
+        victim.nodeid
+        for victim in state.fence.victims
+        if view is not None and victim.nodeid in view.hosts and state.member(victim.nodeid) is None
+    }
+
+    def mark(row: ServiceStatus) -> ServiceStatus:
+        record = state.service(row.name)
+        if record is None or record.last_owner not in daemonless or record.because != OWNER_LOST:
+            return row
+        if record.state is not ServiceState.STOPPED or row.service or row.last_owner is None:
+            return row
+        text = f"it may still run on {row.last_owner}, whose daemon does not answer"
+        return replace(row, cause=Cause(kind=CauseKind.UNCHECKED.value, text=text, node=row.last_owner))
+
+    return tuple(map(mark, rows)) if daemonless else tuple(rows)
 
 
 def _find_shortage(record: ServiceRecord, state: ClusterState, context: SchedulerContext) -> Cause | None:

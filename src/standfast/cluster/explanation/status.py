@@ -20,7 +20,12 @@ from standfast.cluster.explanation.override_status import list_override_problems
 from standfast.cluster.explanation.promotion_status import list_promotion_problems, list_unchecked_clones
 from standfast.cluster.explanation.readiness_status import list_readiness_problems, list_service_readiness
 from standfast.cluster.explanation.replica_status import list_replica_statuses, list_replica_warnings
-from standfast.cluster.explanation.service_cause import find_preferred_node, find_service_cause, is_planned
+from standfast.cluster.explanation.service_cause import (
+    find_preferred_node,
+    find_service_cause,
+    is_planned,
+    mark_unwatched_services,
+)
 from standfast.cluster.explanation.service_reason import (
     assess_service_state,
     find_awaited_event,
@@ -142,6 +147,7 @@ def build_cluster_status(
             capacity = _list_capacity_usage(config, context)
             members = {member.nodeid for member in state.members}
             services, clones = add_clone_status(services, context.placement, state.requests, members)
+            services = mark_unwatched_services(services, session)
             unpromotable += list_promotion_problems(state, clones, context.placement, time_s)
         if services is None:
             services = tuple(_build_unexplained_status(record, state) for record in state.services)

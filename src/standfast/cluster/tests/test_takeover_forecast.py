@@ -8,6 +8,7 @@ import pytest
 from standfast.cluster.explanation.takeover_forecast import forecast_takeovers, list_retained_services
 from standfast.cluster.participant_events import AttributeSubmitted
 from standfast.cluster.tests.story_world import state_of
+from standfast.cluster.tests.test_offline_nodes import read_status
 from standfast.cluster.tests.test_requires_quorum import (
     DB,
     FOLLOWER,
@@ -17,6 +18,7 @@ from standfast.cluster.tests.test_requires_quorum import (
     make_service,
 )
 from standfast.wire.attributes import NodeAttribute
+from standfast.wire.health import ProblemKind, ServiceCondition
 
 PINNED = '<service name="pinned" requires="quorum" domain="only2"/>'
 CHECK = '<healthchecks><healthcheck attribute="proxy" script="true"/></healthchecks>'
@@ -107,3 +109,17 @@ def test_node_that_resumes_after_a_stall_keeps_the_service_that_had_no_successor
     assert "node 2 stops service:vip" in events
     assert "node 2 stops service:pinned" not in events
     assert cluster.list_hosts("pinned") == [2]
+
+
+@pytest.mark.parametrize("hold", ["ask -Z service:vip by=1", "drain 1 by=1"])
+def test_service_without_a_successor_is_reported_as_stopped_only_once_its_machine_is_gone(hold):
+    def read_condition():
+        status = read_status(cluster)
+        is_reported = any(problem.kind == ProblemKind.SERVICE_STOPPED for problem in status.problems)
+        return status.services[0].condition, is_reported
+
+    cluster = UnfencedCluster(VIP)
+    cluster.tell(hold, "daemon 2 dies", "time 20000")
+    assert read_condition() == (ServiceCondition.UNKNOWN, False)
+    cluster.tell("dies 2")
+    assert read_condition() == (ServiceCondition.STOPPED, True)
