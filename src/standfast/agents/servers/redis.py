@@ -343,7 +343,8 @@ def _monitor(operation: str, env: Mapping[str, str], out: TextIO) -> int:
     is_refusing = try_briefly(lambda: _is_refusing_writes(env), PROBE_S_MIN)
     if is_refusing:
         problem = "Redis refuses writes because it cannot save its data"
-        remedy = "free space in its data directory, or fix the error that this shows: standfast service logs"
+        service = shlex.quote(parameter(env, "service_name") or "SERVICE")
+        remedy = f"free space in its data directory, or fix the error in its log; see: standfast service logs {service}"
         _report_outage(env, out, problem, remedy)
     elif is_refusing is not None and _locate_outage_record(env).exists():
         report_state(out, ResourceState())
@@ -355,7 +356,7 @@ def _report_outage(env: Mapping[str, str], out: TextIO, problem: str, remedy: st
     """Report that clients are not served, for a cause that no restart removes."""
     with suppress(OSError):
         write_file_atomically(_locate_outage_record(env), b"")
-    report_state(out, ResourceState(problem=problem, remedy=remedy, is_outage=True))
+    report_state(out, ResourceState(summary="no writes", problem=problem, remedy=remedy, is_outage=True))
 
 
 def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
