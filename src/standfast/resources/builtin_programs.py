@@ -175,7 +175,7 @@ SYSTEMD = AgentDeclaration(
     shortdesc="A systemd unit that only the cluster starts and stops",
     parameters=(
         declare_name_parameter("A name for the resource", unique=True),
-        Parameter("unit", "The unit, such as nginx.service; keep it disabled", unique=True, required=True),
+        Parameter("unit", "The unit, such as nginx.service", unique=True, required=True),
         SHUTDOWN_WAIT,
         KILL,
     ),

@@ -381,11 +381,6 @@ def _list_unit_warnings(unit: units.Unit, resource_type: str, needs: NodeRequire
         )
     if not needs.unit and (lost := list_unit_only_env_variables(unit, resource_type)):
         yield f"Its agent does not set these variables of its unit: {', '.join(lost)}; --unit keeps them."
-    if needs.unit and unit.get("Restart", "no") != "no":
-        yield (
-            f"The unit has Restart={unit['Restart']}, which conflicts with recovery by the cluster: set "
-            f'Restart=no with "systemctl edit {unit["Id"]}" on every node.'
-        )
 
 
 def _build_node_setup_steps(needs: NodeRequirements) -> Iterator[MigrationStep]:
