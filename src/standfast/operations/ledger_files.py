@@ -7,6 +7,7 @@ import errno
 import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 
 from standfast.errors import UnreachableError
@@ -35,10 +36,11 @@ def read_ledger(
     """
     directory = Path(paths_under(environ_prefix).ledger)
     found: list[ledger.LedgerLine] = []
-    for day, number in ledger.select_log_files(_list_file_names(directory), since_ms, until_ms):
-        found.extend(
-            ledger.read_lines(_read_events_or_empty(environ_prefix, ledger.make_log_file_name(day, number)))
-        )
+    with suppress(UnreachableError):
+        for part in ledger.select_log_files(_list_file_names(directory), since_ms, until_ms):
+            found += ledger.read_lines(
+                _read_events_or_empty(environ_prefix, ledger.make_log_file_name(*part))
+            )
     lines = ledger.merge_log_lines(line for line in found if since_ms <= line.at_ms <= until_ms)
     return apply_late_fence_results(correct_probed_losses(merge_operator_calls(lines))), read_gap_file(
         directory
@@ -57,27 +59,56 @@ def read_with_initial_states(
 ) -> tuple[list[ledger.LedgerLine], ledger.Gap | None]:
     """Return the events in a time range, preceded by the service and node states at its start."""
     directory = Path(paths_under(environ_prefix).ledger)
-    states: list[ledger.LedgerLine] = []
-    for name in (
-        ledger.STATES_FILE,
-        *(
-            ledger.make_log_file_name(*part)
-            for part in ledger.select_log_files(_list_file_names(directory), 0, from_ms)
-        ),
-    ):
-        states = find_last_states(states, _read_events_or_empty(environ_prefix, name), from_ms)
+    parts = ledger.select_log_files(_list_file_names(directory), 0, from_ms)
+    first_day = from_ms // ledger.DAY_MS
+    earlier = [ledger.make_log_file_name(*part) for part in parts if part[0] < first_day]
+    names = [ledger.STATES_FILE, *(ledger.make_log_file_name(*part) for part in parts)]
+    states: Sequence[ledger.LedgerLine] = ()
+    with suppress(UnreachableError):
+        if earlier:
+            files = tuple(
+                (name, _read_file_version(directory / name)) for name in (ledger.STATES_FILE, *earlier)
+            )
+            states, names = (
+                _find_states_after(environ_prefix, files, first_day * ledger.DAY_MS),
+                names[len(files) :],
+            )
+        for name in names:
+            states = find_last_states(states, _read_events_or_empty(environ_prefix, name), from_ms)
     lines, gap = read_ledger(environ_prefix, from_ms, until_ms)
     return [*states, *lines], gap
+
+
+@lru_cache(maxsize=4)
+def _find_states_after(
+    environ_prefix: str, files: tuple[tuple[str, tuple[int, int]], ...], until_ms: int
+) -> Sequence[ledger.LedgerLine]:
+    """Return the states that these versions of files end with. Raises UnreachableError.
+
+    The alert service and the exporter ask after every event, and the daemon would otherwise send them its whole log.
+    """
+    states: Sequence[ledger.LedgerLine] = ()
+    for name, _ in files:
+        states = find_last_states(states, _read_events_or_empty(environ_prefix, name), until_ms)
+    return states
+
+
+def _read_file_version(path: Path) -> tuple[int, int]:
+    try:
+        status = path.stat()
+    except OSError:
+        return 0, 0
+    return status.st_size, status.st_mtime_ns
 
 
 def find_ledger_start_ms(environ_prefix: str) -> int | None:
     """Return when the ledger begins, None where it is empty."""
     directory = Path(paths_under(environ_prefix).ledger)
-    for part in ledger.select_log_files(_list_file_names(directory)):
-        if lines := ledger.read_lines(
-            _read_events_or_empty(environ_prefix, ledger.make_log_file_name(*part))
-        ):
-            return min(line.at_ms for line in lines)
+    with suppress(UnreachableError):
+        for part in ledger.select_log_files(_list_file_names(directory)):
+            data = _read_events_or_empty(environ_prefix, ledger.make_log_file_name(*part))
+            if lines := ledger.read_lines(data):
+                return min(line.at_ms for line in lines)
     return None
 
 
@@ -151,7 +182,7 @@ def _list_file_names(directory: Path) -> list[str]:
 def _read_events_or_empty(environ_prefix: str, name: str) -> bytes:
     try:
         return _read_events(environ_prefix, name)
-    except (OSError, UnreachableError):
+    except OSError:
         return b""
 
 

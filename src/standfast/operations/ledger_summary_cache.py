@@ -83,7 +83,8 @@ class LedgerSummaryCache(Generic[T]):
         began_s = time.thread_time()
         since_ms, first_ms = now_ms - self._back_ms, find_first_day_within_limit(sizes) * DAY_MS
         lines, _ = read_with_initial_states(self._prefix, max(first_ms, since_ms - DAY_MS), now_ms + DAY_MS)
-        self._known = sizes, self._reckon(lines, max(first_ms, since_ms))
+        # Without lines, the daemon may not have answered, so the next call reads again.
+        self._known = sizes if lines else (), self._reckon(lines, max(first_ms, since_ms))
         self._rest_until_s = time.monotonic() + REST_FACTOR * (time.thread_time() - began_s)
 
 

@@ -138,6 +138,14 @@ def test_other_users_get_the_user_the_verb_the_service_and_the_exit_status(node:
         assert "start of the script resource returned 1" in " ".join(run(node, line).split())
 
 
+def test_metrics_of_another_user_include_the_event_log(node: Node) -> None:
+    def list_names(metrics: str) -> set[str]:
+        return {line.split()[2] for line in metrics.splitlines() if line.startswith("# TYPE")}
+
+    own, roots = (run(node, "standfast metrics --print", uid=uid) for uid in (NOBODY.pw_uid, 0))
+    assert list_names(own) == list_names(roots)
+
+
 def test_metrics_have_no_private_text_even_for_root(node: Node) -> None:
     metrics = run(node, "standfast metrics --print", uid=0)
     assert ("service:broken" in metrics, CANARY in metrics) == (True, False)
