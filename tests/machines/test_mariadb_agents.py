@@ -76,6 +76,8 @@ def open_example(name: str) -> Iterator[OcfCluster]:
                 "wait",
                 f"echo {shlex.quote(settings + SMALL_FILES)} > /etc/mysql/mariadb.conf.d/70-cluster.cnf",
                 f"echo {shlex.quote(read_example('mariadb-check'))} | install /dev/stdin /etc/mysql/check-replica",
+                f"echo {shlex.quote(read_example('mariadb-client'))} | install -m 700 /dev/stdin /etc/mysql/cluster-client",
+                f"echo {shlex.quote(read_example('galera-firewall'))} | nft -f -" if name == "galera" else "",
             )
         cluster.start()
         yield cluster
@@ -160,6 +162,10 @@ def test_galera_keeps_its_data_through_switchover_node_loss_and_cold_start() -> 
             return client.write_and_verify(nodes)
 
         first = verify(NODES)
+        connect = "timeout 3 bash -c ': >/dev/tcp/10.1.4.202/4567'"
+        assert cluster.try_run("node1", connect) is not None
+        assert cluster.try_run("node1", f"setpriv --reuid nobody {connect}") is None
+        assert cluster.try_run("core", connect) is None
 
         cluster.run(first, f"standfast drain {first}")
         verify(NODES - {first})

@@ -96,10 +96,15 @@ def open_database(agent: str) -> Iterator[Database]:
                 "pg_createcluster 15 main -o fsync=off -o ssl=off -o wal_retrieve_retry_interval=500 -- --no-sync",
                 read_example("ocf-postgresql-prepare"),
                 "echo 'host all postgres samenet trust' >>pg_hba.conf",
-                "echo 'host replication postgres fd00:10:1:4::/64 trust' >>pg_hba.conf",
+                "echo 'host replication repl fd00:10:1:4::/64 scram-sha-256' >>pg_hba.conf",
             )
-        cluster.run("node1", "pg_ctlcluster 15 main start")
+        cluster.run("node1", "pg_ctlcluster 15 main start", read_example("ocf-postgresql-role"))
         assert database.query("node1", "create table t (id serial)") == ""
+        for role in ("postgres", "repl"):  # another user of a node has no password
+            assert (
+                cluster.try_run("node2", f"psql -w 'host=node1 user={role} replication=1' -c IDENTIFY_SYSTEM")
+                is None
+            )
         for node in cluster.nodes[1:]:
             database.copy_data(node, "node1")
         cluster.run("node1", "pg_ctlcluster 15 main stop")
