@@ -135,7 +135,7 @@ def _make_node_public(node: NodeStatus, health: Iterable[HealthWarning]) -> Node
 def _make_row_public(row: _RowT) -> _RowT:
     """Return the public form of a row, which the public text of its cause explains."""
     public = withhold_private_fields(row)
-    if isinstance(row, ServiceStatus) and row.resources:
+    if row.resources:
         states = (
             state if state.resource.partition(":")[0] in _WATCHED_TYPES else withhold_private_fields(state)
             for state in row.resources
