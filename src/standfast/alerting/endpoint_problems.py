@@ -61,7 +61,9 @@ def _choose_advice(row: ServiceStatus, endpoint: EndpointStatus) -> str:
     if endpoint.condition == EndpointCondition.ANSWERS:
         return f"check the network and the client programs of {failing}"
     if endpoint.condition == EndpointCondition.STALE:
-        return f"fix it, or a failover to {row.owner} loses writes; see: standfast service logs {name} --node {row.owner}"
+        return (
+            f"fix it, or {row.owner} cannot take over; see: standfast service logs {name} --node {row.owner}"
+        )
     if endpoint.condition == EndpointCondition.UNKNOWN:
         return f"fix the cause, or change the check with: standfast resource set {name} {quote(endpoint.name)} ..."
     if all(check.text.startswith(INVALID_CERTIFICATE) for check in endpoint.checks if check.text):

@@ -5,6 +5,8 @@ from enum import StrEnum
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.ids import NodeId
+
 
 class CheckOutcome(StrEnum):
     """What one node found when it checked an endpoint."""
@@ -37,6 +39,9 @@ class EndpointResults(Struct, frozen=True):
     definition: int
     by_name: dict[str, EndpointResult]
     demotion: int = 0  # the generation of the stopping role for which the replication checks were repeated
+    stale_copies: tuple[
+        NodeId, ...
+    ] = ()  # for a primary: the nodes whose replication check fails although it works
 
 
 class EndpointCondition(StrEnum):

@@ -99,3 +99,45 @@ def test_redis_keeps_its_data_through_switchover_node_loss_and_cold_start():
         cluster.run(last, f"! standfast service move db {last}")
         cluster.run(last, f"standfast service move db {last} --force")
         assert write_and_replicate(cluster, "accepted", nodes - {lost}) == last
+
+
+@pytest.mark.parametrize("is_stale", [True, False], ids=["stale copies", "hung primary"])
+def test_failover_waits_for_force_only_if_the_copies_were_stale_before(is_stale):
+    settings = read_example("redis-settings") + "repl-diskless-sync-delay 0\n"
+    check = "/etc/redis/check-redis"
+    with open_ocf_cluster(
+        read_example("redis-services").replace("/usr/local/bin/check-redis", check)
+    ) as cluster:
+        nodes = set(cluster.nodes)
+        for node in nodes:
+            cluster.run(node, "rm -rf /var/lib/redis/*", f"echo '{settings}' >> /etc/redis/redis.conf")
+            cluster.run(
+                node, f"echo {shlex.quote(read_example('redis-check'))} > {check}", f"chmod +x {check}"
+            )
+        cluster.start()
+        primary = write_and_replicate(cluster, "start", nodes)
+        survivors = nodes - {primary}
+        survivor = min(survivors)
+        if is_stale:
+            for node in survivors:
+                assert query(cluster, node, f"replicaof {primary} 1") == "OK"
+            assert query(cluster, VIRTUAL_IP, "set unreplicated 1") == "OK"
+        else:
+            cluster.run(primary, "kill -STOP $(cat /run/redis/*.pid)")
+
+        def count_failures() -> int:
+            return cluster.run(survivor, "standfast status || true").count("reports stopped replication on")
+
+        cluster.wait_for(lambda: count_failures() >= len(survivors), "the failed checks")
+        if is_stale:
+            stored = "grep -rqaE 'stale_copies[^0-9]{1,9}[0-9],[0-9]' /var/lib/standfast"
+            cluster.wait_for(lambda: cluster.try_run(survivor, stored) is not None, "their confirmation")
+        cluster.crash(primary)
+        if is_stale:
+            cluster.wait_for(
+                lambda: "may lack writes" in cluster.run(survivor, "standfast why primary:db || true"),
+                "the refusal",
+            )
+            assert cluster.find_primaries("db") == set()
+            cluster.run(survivor, f"standfast service move db {survivor} --force")
+        write_and_replicate(cluster, "failover", survivors)

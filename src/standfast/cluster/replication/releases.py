@@ -217,6 +217,8 @@ FIELDS_SINCE: dict[str, int] = {
     "check-proposed-services.checks": 7,
     "readiness.check_results": 7,
     "Objection.is_sole_copy": 8,
+    "EndpointResults.stale_copies": 8,
+    "ServiceRecord.stale_copies": 8,
 }
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 

@@ -1,7 +1,10 @@
-"""Decides which copies may succeed a primary that is demoted without a failure. Part of `apply`.
+"""Decides which copies may succeed the primary of a clone with a replication check. Part of `apply`.
 
-In a clone with a replication check, the demotion waits until each running secondary has repeated that check. Until the
-clone has a primary again, only those that passed and the former primary can be promoted. A failover is not restricted.
+A demotion without a failure waits until each running secondary has repeated that check. Until the clone has a primary
+again, only those that passed and the former primary can be promoted.
+
+After a failure the check cannot be repeated, so a failover excludes only the copies that were known to be stale. Their
+check had failed, and the primary had worked after that: see node/services/stale_copy_watch.py.
 """
 
 from collections.abc import Collection, Iterator
@@ -9,6 +12,7 @@ from collections.abc import Collection, Iterator
 from msgspec.structs import replace
 
 from standfast.cluster.attributes.facts import write_attribute
+from standfast.cluster.services.endpoints import judge_endpoints
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.instances import get_configured_name, is_copy, make_copy_name, make_primary_name
 from standfast.conf.model import Cluster
@@ -21,7 +25,8 @@ from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import upsert_record
 from standfast.wire.accepted_loss import make_acceptance_name
 from standfast.wire.attributes import NodeAttribute
-from standfast.wire.endpoints import CheckOutcome
+from standfast.wire.endpoints import CheckOutcome, EndpointCondition
+from standfast.wire.protocol_versions import SAFE_DEFAULTS_SINCE
 
 _ELECTED_SCORE = "100"  # what the mariadb agent gives the winner of its election
 
@@ -32,8 +37,13 @@ def update_successors(before: ClusterState, state: ClusterState) -> ClusterState
     names = checks if before.config is state.config else _index_replication_checks(before.config) | checks
     for role in filter(None, map(state.service, sorted(names))):
         old = before.service(role.name) or role
-        if role.name not in checks or role.state is ServiceState.STARTED or _was_cut_short(state, role):
-            state = _store(state, replace(role, successors=(), awaited_checks=()))
+        tracks_copies = role.name in checks and state.protocol >= SAFE_DEFAULTS_SINCE
+        has_stale_copies = tracks_copies and bool(role.stale_copies)
+        if has_stale_copies and _has_lost_primary(state, role):
+            state = _restrict_failover(state, role)
+        elif role.name not in checks or role.state is ServiceState.STARTED or _was_cut_short(state, role):
+            stale = _list_stale_copies(state, role) if tracks_copies else ()
+            state = _store(state, replace(role, successors=(), awaited_checks=(), stale_copies=stale))
             if role.name in checks and (old.state, role.state) == (
                 ServiceState.STARTING,
                 ServiceState.STARTED,
@@ -49,6 +59,8 @@ def update_successors(before: ClusterState, state: ClusterState) -> ClusterState
         ):
             others = tuple(n.nodeid for n in state.config.nodes if _can_check(state, role, n.nodeid))
             state = _apply_acceptances(state, replace(role, successors=(role.owner,), awaited_checks=others))
+        elif has_stale_copies:
+            state = _restrict_failover(state, role)
     return state
 
 
@@ -87,6 +99,46 @@ def _is_planned_demotion(state: ClusterState, role: ServiceRecord) -> bool:
 def _was_cut_short(state: ClusterState, role: ServiceRecord) -> bool:
     """Return True if the primary's node is lost before its demotion, and no copy has passed. That is a failover."""
     return role.successors == (role.owner,) and state.fence.victim(role.successors[0]) is not None
+
+
+def _has_lost_primary(state: ClusterState, role: ServiceRecord) -> bool:
+    """Return True if the primary's node is lost, and no planned demotion has found a successor."""
+    is_lost = role.owner is not None and state.fence.victim(role.owner) is not None
+    return (is_lost and role.state is ServiceState.STARTED) or _was_cut_short(state, role)
+
+
+def _restrict_failover(state: ClusterState, role: ServiceRecord) -> ClusterState:
+    """Allow only the former primary, the copies that are not stale, and those whose loss an operator has accepted."""
+    former = role.last_owner if role.owner is None else role.owner
+    if former is None:
+        return state
+    others = (node.nodeid for node in state.config.nodes if node.nodeid not in role.stale_copies)
+    successors = tuple(dict.fromkeys((former, *role.successors, *others)))
+    return _apply_acceptances(state, replace(role, successors=successors, awaited_checks=()))
+
+
+def _list_stale_copies(state: ClusterState, role: ServiceRecord) -> tuple[NodeId, ...]:
+    """Return the stale copies of a started role: add those that the primary's node reports, and drop those that pass.
+
+    A copy that restarts or has no result stays stale, because nothing shows that it has caught up.
+    """
+    if role.owner is None:
+        return role.stale_copies
+    member, copy = state.member(role.owner), _find_copy(state, role, role.owner)
+    results = member.endpoints.get(copy.name) if member and copy else None
+    is_current = results and copy and results.generation == copy.generation
+    stale = {*role.stale_copies, *(results.stale_copies if results and is_current else ())} - {role.owner}
+    return tuple(nodeid for nodeid in sorted(stale) if _may_lack_writes(state, role, nodeid))
+
+
+def _may_lack_writes(state: ClusterState, role: ServiceRecord, nodeid: NodeId) -> bool:
+    """Return False if the node has no copy, or if its copy passes every replication check."""
+    if (copy := _find_copy(state, role, nodeid)) is None:
+        return False
+    verdicts = judge_endpoints(state, copy)
+    return {verdict.condition for verdict in verdicts if verdict.endpoint.checks_replication} != {
+        EndpointCondition.ANSWERS
+    }
 
 
 def _can_check(state: ClusterState, role: ServiceRecord, nodeid: NodeId) -> bool:

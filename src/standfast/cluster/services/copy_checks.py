@@ -2,7 +2,11 @@
 
 from collections.abc import Iterator, Mapping
 
-from standfast.cluster.services.endpoints import build_endpoint_status, judge_endpoints
+from standfast.cluster.services.endpoints import (
+    build_endpoint_status,
+    find_replication_source,
+    judge_endpoints,
+)
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, is_copy, make_primary_name
 from standfast.conf.model import Cluster
@@ -11,7 +15,7 @@ from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import index_endpoints
 from standfast.services.state.record import ServiceRecord
 from standfast.wire.control.objections import Objection
-from standfast.wire.endpoints import EndpointStatus
+from standfast.wire.endpoints import EndpointCondition, EndpointStatus
 
 
 def index_unserving_copies(state: ClusterState) -> dict[ServiceName, str]:
@@ -31,6 +35,14 @@ def index_stale_secondaries(state: ClusterState) -> Mapping[ServiceName, Mapping
             role = make_primary_name(get_configured_name(copy.name))
             found.setdefault(role, {})[copy.owner] = check.description
     return found
+
+
+def iter_failed_replication_checks(state: ClusterState) -> Iterator[tuple[ServiceRecord, NodeId]]:
+    """Yield the primary role and the secondary's node for each replication check that has run and failed."""
+    for copy, check in _iter_unconfirmed_checks(state):
+        role = find_replication_source(state, copy)
+        if check.condition == EndpointCondition.STALE and role is not None and copy.owner is not None:
+            yield role, copy.owner
 
 
 def list_switchover_objections(state: ClusterState, nodeid: NodeId) -> Iterator[Objection]:

@@ -111,6 +111,7 @@ _SERVICE_RECORD: Mapping[str, Lifetime] = {
     "may_change": Rebuilt("the next decision; an unfinished turn is stored as `failed_change`"),
     "successors": STORED,
     "awaited_checks": STORED,
+    "stale_copies": STORED,
     "joins_primary": Lost("a daemon restart interrupts the start that it describes"),
     "restart_definition": Lost("its loss only denies the endpoints of a changing service their startup_wait"),
     "transition_s": Lost("it breaks ties between surplus copies, and its loss only prolongs a fencing limit"),
@@ -177,7 +178,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "Survey": _declare(
         _REQUEST, "key running partial promoted scope tolerated failures agent_failures changes unanswered"
     ),
-    "EndpointResults": _declare(_REPORT, "generation definition by_name demotion"),
+    "EndpointResults": _declare(_REPORT, "generation definition by_name demotion stale_copies"),
     "EndpointResult": _declare(_REPORT, "outcome text delay_ms is_lasting reaches_router since_s"),
     "PendingChange": _declare(_REQUEST, "service stops starts"),
     "Ballot": {**_declare(_CONFIG, "table present quorum"), **_declare(_VOTES, "expects leaving")},

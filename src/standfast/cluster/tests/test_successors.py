@@ -1,12 +1,13 @@
-"""After a planned demotion, only a copy that has just passed its replication check is promoted."""
+"""A planned demotion needs a copy that has just passed its replication check, and a failover one that is not stale."""
 
 import pytest
 
-from standfast.cluster.participant_events import AttributeSubmitted, CheckFailed
+from standfast.cluster.participant_events import AttributeSubmitted, CheckFailed, EndpointsChecked
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_daemon_restarts import Cluster
 from standfast.cluster.tests.test_planned_switchover import build_status, report, start_cluster, write_clone
 from standfast.wire.accepted_loss import ACCEPTANCE_S_MAX, build_acceptance
+from standfast.wire.endpoints import EndpointResults
 
 CAUSES = {
     "standby": lambda cluster: cluster.tell("drain 2 by=1"),
@@ -15,6 +16,29 @@ CAUSES = {
     "ban": lambda cluster: cluster.write(2, "#ban:primary:db", "0"),
     "score": lambda cluster: cluster.write(2, "master-db", "-1"),
 }
+
+
+def fail_primary(cluster):
+    cluster.tell("start_fails copy:db@node2 2")
+    cluster.world.feed(cluster.world.machines[2], CheckFailed("copy:db@node2", "it has exited"))
+    cluster.tell("settle")
+
+
+FAILURES = {
+    "lost node": lambda cluster: cluster.tell("dies 2", "time 60000"),
+    "lost during a demotion": lambda cluster: cluster.tell("drain 2 by=1", "dies 2", "time 60000"),
+    "failed server": fail_primary,
+}
+
+
+def confirm_stale(cluster, *nodes, primary=2):
+    """Fail the checks of these nodes, and let the primary pass a monitor afterwards."""
+    for node in nodes:
+        report(cluster, node, passes=False)
+    copy = cluster.state.service(f"copy:db@node{primary}")
+    results = EndpointResults(copy.generation, copy.running_definition, {}, stale_copies=nodes)
+    cluster.world.feed(cluster.world.machines[primary], EndpointsChecked(results={copy.name: results}))
+    cluster.tell("settle")
 
 
 def start_replicating(scored=(2, 1, 3), **settings):
@@ -97,6 +121,74 @@ def test_failover_from_a_failed_server_needs_no_check():
     cluster.world.feed(cluster.world.machines[2], CheckFailed("copy:db@node2", "it has exited"))
     cluster.tell("settle")
     assert cluster.placed == {"primary:db": 1}
+
+
+@pytest.mark.parametrize("failure", FAILURES)
+def test_failover_passes_over_a_stale_copy(failure):
+    cluster = start_replicating()
+    cluster.write(1, "master-db", "50")
+    confirm_stale(cluster, 1)
+    FAILURES[failure](cluster)
+    assert cluster.placed == {"primary:db": 3}
+
+
+@pytest.mark.parametrize("failure", FAILURES)
+def test_failover_to_stale_copies_waits_for_force(failure):
+    cluster = start_replicating()
+    confirm_stale(cluster, 1, 3)
+    FAILURES[failure](cluster)
+    assert cluster.placed == {}
+    assert "failed their replication check while the primary on node2 worked" in cluster.explain("primary:db")
+    assert "service move db NODE --force" in cluster.explain("primary:db")
+    accept_loss(cluster, 3)
+    assert cluster.placed == {"primary:db": 3}
+
+
+@pytest.mark.parametrize("failure", FAILURES)
+def test_checks_that_fail_with_the_primary_do_not_block_the_failover(failure):
+    cluster = start_replicating()
+    report_checks(cluster)
+    FAILURES[failure](cluster)
+    assert cluster.placed == {"primary:db": 1}
+
+
+@pytest.mark.parametrize("recovery", ["restart", "relocate"])
+def test_failed_primary_is_promoted_again_instead_of_a_stale_copy(recovery):
+    cluster = ConstrainedCluster(write_clone().replace("<service ", f'<service recovery="{recovery}" '))
+    for node in (2, 1, 3):
+        cluster.write(node, "master-db", "1")
+    confirm_stale(cluster, 1, 3)
+    cluster.world.feed(cluster.world.machines[2], CheckFailed("copy:db@node2", "it has exited"))
+    cluster.tell("settle", "time 60000")
+    assert cluster.placed == {"primary:db": 2}
+
+
+@pytest.mark.parametrize(("passes", "primary"), [(False, None), (True, 3)])
+def test_copy_is_stale_until_it_passes_again_even_if_it_restarts(passes, primary):
+    cluster = start_replicating()
+    confirm_stale(cluster, 1, 3)
+    confirm_stale(cluster)
+    cluster.tell("ask -R copy:db@node3 by=1")
+    report(cluster, 3, passes=passes)
+    cluster.tell("dies 2", "time 60000")
+    assert cluster.placed.get("primary:db") == primary
+
+
+def test_stale_winner_of_an_election_is_not_promoted_in_a_failover():
+    cluster = start_replicating((2,), agent="mariadb")
+    confirm_stale(cluster, 1)
+    cluster.tell("dies 2", "time 60000")
+    cluster.write(1, "master-db", "100")
+    assert cluster.placed == {"primary:db": 3}
+
+
+def test_copies_stay_stale_through_a_restart_of_all_daemons():
+    cluster = Cluster(write_clone())
+    confirm_stale(cluster, 2, 3, primary=1)
+    cluster.restart()
+    assert cluster.placed == {"primary:db": 1}
+    cluster.tell("dies 1", "time 60000")
+    assert cluster.placed == {}
 
 
 def test_lost_secondary_is_not_awaited():

@@ -30,6 +30,7 @@ from standfast.node.fencing.race import list_virtual_ips, probe_network
 from standfast.node.services.all_services import LocalServiceManager
 from standfast.node.services.endpoint_monitor import EndpointMonitor, MonitoredEndpoint
 from standfast.node.services.router_watch import RouterWatch
+from standfast.node.services.stale_copy_watch import POLL_S, StaleCopyWatch
 from standfast.resources.endpoint import ENDPOINT, Endpoint
 from standfast.services.instance_index import index_endpoints
 from standfast.services.state.record import ServiceRecord, ServiceState
@@ -57,6 +58,8 @@ class EndpointSubsystem(Subsystem):
         self._monitor = EndpointMonitor(self._wake_from_thread)
         self._state: ClusterState | None = None
         self._starts = StartTimes()
+        self._stale_copies = StaleCopyWatch(runtime.setup.me.nodeid, services)
+        self._stale_timer: asyncio.TimerHandle | None = None
         self._checks: dict[tuple[ServiceName, tuple[int, ...], Endpoint], MonitoredEndpoint] = {}
         self._reported: dict[ServiceName, EndpointResults] = {}
         self._answered: dict[ServiceName, set[Endpoint]] = {}  # kept only through a recovery
@@ -138,6 +141,7 @@ class EndpointSubsystem(Subsystem):
             self._monitor.assign(tuple(self._checks.values()))
         self._record_unanswering_services(results)
         self._add_router_results(results)
+        self._add_stale_copies(results)
         if results != self._reported:
             self._reported = results
             self._runtime.dispatcher.dispatch(EndpointsChecked(results=results))
@@ -177,6 +181,19 @@ class EndpointSubsystem(Subsystem):
             ):
                 unanswering.add(name)
         self._hangs.unanswering = unanswering
+
+    def _add_stale_copies(self, results: dict[ServiceName, EndpointResults]) -> None:
+        """Add the stale secondaries of each primary on this node to the results of its copy."""
+        if (state := self._state) is None:
+            return
+        for name, nodeids in self._stale_copies.index_stale_copies(state, self._loop.time()).items():
+            if (copy := state.service(name)) is not None:
+                empty = EndpointResults(copy.generation, get_checked_definition(state, copy), {})
+                results[name] = replace(results.get(name, empty), stale_copies=nodeids)
+        if self._stale_timer is not None:
+            self._stale_timer.cancel()
+        if self._stale_copies.is_waiting:
+            self._stale_timer = self._loop.call_later(POLL_S, self._changed.set)
 
     def _add_router_results(self, results: dict[ServiceName, EndpointResults]) -> None:
         """Probe the router while any of these endpoints is disputed, and add the outcome to their results."""

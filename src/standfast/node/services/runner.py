@@ -349,6 +349,11 @@ class ServiceRunner:
         self._cancel = self._loop.create_future()
         return (await self._stop()).ok
 
+    @property
+    def passed_round_s(self) -> float:
+        """When the last successful checks that `check_now` had requested began, in the event loop's time."""
+        return self._monitor.passed_round_s
+
     def check_now(self, matches: Callable[[ResourceNode], bool]) -> None:
         """Immediately check the resources for which `matches` returns True, regardless of their intervals."""
         if self.tree.root is not None:

@@ -51,6 +51,7 @@ class StatusMonitor:
         space_wait: DiskSpaceWait,
     ) -> None:
         self.is_checking = False
+        self.passed_round_s = 0.0  # when the last extra round without any failure began, in the loop's time
         self._is_paused = False
         self.unwatched_ms: int | None = None  # since when an operation has kept process exits from being seen
         self.backoff = RestartBackoff(service, context.record_event)
@@ -216,11 +217,13 @@ class StatusMonitor:
 
     async def _run_round(self, schedule: checks.StatusCheckSchedule, *, is_extra: bool) -> None:
         root = self._runner.tree.get_monitored_root()
-        now_ms = self._now_ms()
+        now_ms, began_s = self._now_ms(), self._loop.time()
         late_ms, self.unwatched_ms = now_ms - (self.unwatched_ms or now_ms), None
         stopped = self._recovery.get_stopped_keys(root) | self._space_wait.keys
         stepped = begin_status_walk(root, schedule, now_ms, self._runner.tree.started, stopped=stopped)
         walked = await self._runner.walk(root, stepped, self._cancel_round)
+        if is_extra and walked.ok and not (walked.cancelled or walked.failures or walked.subtree_failures):
+            self.passed_round_s = began_s
         outcome = SUCCEEDED
         self._is_down |= any(failure.handling is FailureHandling.RECOVERED for failure in walked.failures)
         for key, why in walked.subtree_failures.items():

@@ -144,10 +144,12 @@ def explain_missing_successor(role: ServiceRecord, context: SchedulerContext) ->
     if not (usable := set(nodes) - refused.keys()) or not usable.isdisjoint(role.successors):
         return ""
     former, name = placement.names.get(role.successors[0], "a removed node"), role.name.partition(":")[2]
+    cause = f"passed no replication check before the demotion on {former}"
+    if usable.issubset(role.stale_copies):
+        cause = f"failed their replication check while the primary on {former} worked"
     return (
-        f"the remaining copies may lack writes, because they passed no replication check before the demotion on "
-        f"{former}; let that node take the role again, or accept the loss with: "
-        f"standfast service move {quote(name)} NODE --force"
+        f"the remaining copies may lack writes, because they {cause}; let that node take the role again, "
+        f"or accept the loss with: standfast service move {quote(name)} NODE --force"
     )
 
 

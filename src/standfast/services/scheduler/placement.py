@@ -330,9 +330,11 @@ def get_promotion_scores(primary: ServiceName, context: PlacementContext) -> dic
 
 
 def _check_successor(role: ServiceRecord, nodeid: NodeId) -> Reason | None:
-    """Return why a copy must not take a role after its planned demotion, or None if it may."""
+    """Return why a copy must not take a vacant role, or None if it may."""
     if not role.successors or nodeid in role.successors or nodeid in role.awaited_checks:
         return None
+    if nodeid in role.stale_copies:
+        return ReasonCode.TEXT(text="the copy failed its replication check while the primary worked")
     return ReasonCode.TEXT(text="the copy did not pass its replication check before the demotion")
 
 

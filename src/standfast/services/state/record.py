@@ -163,9 +163,11 @@ class ServiceRecord(Struct, frozen=True, kw_only=True):
     debug_node: NodeId | None = None  # the node in may_run_on where an operator has run debug-start
     pinned_to: NodeId | None = None  # for a copy of a clone: the only node that can run it
     joins_primary: bool = False  # this copy is starting, and a primary has served since that start began
-    # After a planned demotion of this role: the only nodes that may take it, the former primary first. Empty: any.
+    # While this role has no primary: the only nodes that may take it, the former primary first. Empty: any.
     successors: tuple[NodeId, ...] = ()
-    awaited_checks: tuple[NodeId, ...] = ()  # the secondaries whose replication check that demotion awaits
+    awaited_checks: tuple[NodeId, ...] = ()  # the secondaries whose replication check its demotion awaits
+    # The nodes whose replication check has failed while a primary worked, and has not passed since.
+    stale_copies: tuple[NodeId, ...] = ()
     may_change: bool = False  # it is this copy's turn to apply `definition`
     failed_change: int = (
         0  # the definition with which this copy failed in its turn; 0 once it has started again
