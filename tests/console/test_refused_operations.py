@@ -1,4 +1,4 @@
-"""The command line, the console and the REST API refuse to promote a stale copy, unless they are forced."""
+"""The command line, the console and the REST API refuse a plan that predicts a loss, unless they are forced."""
 
 import html
 import json
@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from tests.console.browser import running_console, signed_in
+from tests.console.test_console_with_agents import CONFIGURATION, edit_text, submit
 from tests.console.test_same_operations import run_remotely
 from tests.processes.daemon.rig import rig
 from tests.processes.daemon.test_service_commands import run
@@ -30,18 +31,19 @@ def test_stale_copy_is_promoted_only_by_force(tmp_path):
         (node,) = (one for one in cluster.nodes if one.name != stale)
         constraint = f"constraint add db require {stale} --yes"
         for command in ("node stop", "leave", constraint):
-            assert f"standfast service move db {stale} --force" in run(node, command, 1)
+            assert "to proceed anyway, add --force" in run(node, command, 1)
         run(node, f"{constraint} --force -n")
         (draft := tmp_path / "cluster.conf").write_text(node.conf.read_text())
         run(node, f"{constraint} --file {draft}")
-        assert "may lose writes" in json.dumps(run(node, f"plan --json {draft}", 1)["refusals"])
+        assert "may lose writes" in json.dumps(run(node, f"plan --json {draft}", 1)["losses"])
+        assert "may lose writes" in run(node, f"config apply --yes {draft}", 1)
         with agent(node) as port, running_console(tmp_path / "data") as lines:
             admin = signed_in(tmp_path / "data", lines)
             admin.call("/api/clusters", address=f"127.0.0.1:{port}", code=new_code(node))
             eventually(lambda: admin.get("/api/clusters/rig").json["services"])
             for command in ("service move db", "node stop"):
                 assert run_remotely(cluster, admin, f"standfast {command}") == 1
-            for action in (f"drain?name={node.name}", "move?name=service:db"):
+            for action in (f"drain?name={node.name}", f"shutdown?name={node.name}", "move?name=service:db"):
                 page = admin.get(f"/clusters/rig/do/{action}").text
                 assert "may lose writes" in page
                 page = admin.get(html.unescape(re.search('href="([^"]+)">Proceed anyway', page)[1])).text
@@ -84,3 +86,44 @@ def test_every_way_to_force_a_promotion_takes_effect(tmp_path):
             assert node.status().clones[0].primaries == ()
             admin.send("/clusters/rig/do/promote", name="service:db", node=stale, oath="yes")
             eventually(lambda: node.status().clones[0].primaries == (stale,))
+
+
+@pytest.mark.lab
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_edit_that_would_take_a_running_service_down_needs_a_confirmation(tmp_path):
+    broken = '<process name="job" command="/bin/sleep 99" user="no-such-user"/></service>'
+    with rig() as cluster:
+        cluster.start(cluster.conf(cluster.service("web"), rm='status_poll_interval="600"', join_s=120))
+        node, script = cluster.owner("web"), cluster.folder / "web.sh"
+        with agent(node) as port, running_console(tmp_path / "data") as lines:
+            admin = signed_in(tmp_path / "data", lines)
+            admin.call("/api/clusters", address=f"127.0.0.1:{port}", code=new_code(node))
+            eventually(lambda: admin.get("/api/clusters/rig").json["services"])
+
+            def review_unconfirmed():
+                review = admin.get(f"{CONFIGURATION}/plan").text
+                assert ("1 service will not start" in review, 'name="force"' in review) == (True, True)
+                assert "Nothing was activated" in submit(admin, review, "apply").text
+                return review
+
+            hidden = script.rename(script.with_suffix(".hidden"))
+            admin.get("/clusters/rig/compose/constraints")
+            preference = {"a:service": "web", "a:rule": "prefer", "a:node": cluster.other(node).name}
+            assert admin.send("/clusters/rig/compose/new", form="constraint", **preference).status == 303
+            assert f"{script} is missing" in review_unconfirmed()
+            hidden.rename(script)
+            admin.send("/clusters/rig/compose/undo")
+
+            config = admin.get("/api/clusters/rig/config").json
+            edit = {"version": config["version"], "text": config["text"].replace("</service>", broken)}
+            plan = admin.call("/api/clusters/rig/config/plan", **edit).json
+            assert [loss["service"] for loss in plan["losses"]] == ["service:web"]
+            refusal = admin.call("/api/clusters/rig/config/apply", plan=plan["id"], **edit)
+            assert (refusal.status, refusal.json["code"]) == (409, "loss-predicted")
+
+            edit_text(admin, admin.get(f"{CONFIGURATION}/text").text, "</service>", broken)
+            review = review_unconfirmed()
+            assert node.status().config_version == config["version"]
+            submit(admin, review, "apply", force="yes")
+            eventually(lambda: node.status().config_version == config["version"] + 1)

@@ -206,7 +206,7 @@ class Shop(Site):
     def move_primary(self, node: str) -> None:
         if self.cluster.wait_for_primary("db") != node:
             with self.expect_no_loss():
-                self.run(f"standfast service move db {node}")
+                self.run(f"standfast service move db {node} --force")
 
     def lose_second_node(self) -> None:
         with self.expect_no_loss():
@@ -234,7 +234,9 @@ class Shop(Site):
         position = self.ask("select pg_current_wal_flush_lsn()")
         confirmed = f"select 1 from pg_replication_slots where confirmed_flush_lsn >= '{position}'"
         self.cluster.wait_for(lambda: self.ask(confirmed), "the consumer")
-        plan = self.run(f"standfast replica upgrade db --bindir {self.new_bindir} --jobs 2 --yes 2>&1")
+        plan = self.run(
+            f"standfast replica upgrade db --bindir {self.new_bindir} --jobs 2 --yes --force 2>&1"
+        )
         assert UNLOGGED_LOSS in plan
         assert ("disable the subscriptions postgres.feed" in plan) == loses_subscription
         self.compare_copies(before)
@@ -246,15 +248,27 @@ class Shop(Site):
 
 def adopt(shop: Shop) -> None:
     cluster, before = shop.cluster, shop.dump("node1")
-    assert UNLOGGED_LOSS in shop.refuse(ADOPT)
-    shop.run(f"{ADOPT} --yes")
+    assert "(postgres.public.cache) would be lost" in shop.refuse(f"{ADOPT} --yes")
+    assert UNLOGGED_LOSS in shop.run(f"{ADOPT} --yes --force")
     shop.verify(before)
-    shop.run(f"rm -f {shop.data}.standfast/unlogged")  # as if the interval between two scans had passed
     cluster.wait_for(lambda: shop.read_status().copies[0].report.unlogged_tables, "the unlogged rows")
-    for command in ("service move db node2 -n", "service disable db -n", "cluster rollout -n -- true"):
-        assert "(postgres.public.cache)" in shop.run(
-            f"script -qec 'standfast {command}' /dev/null </dev/null"
-        )
+    for command in (
+        "service move db node2",
+        "service restart copy:db@node1",
+        "service disable db",
+        "service ban db node1",
+        "service delete db --cascade",
+        "node standby node1",
+        "node stop",
+        "cluster rollout",
+        "cluster stop",
+        "cluster test",
+    ):
+        options = "--yes -- true" if "rollout" in command else "--yes"
+        assert "(postgres.public.cache)" in shop.refuse(f"standfast {command} {options}"), command
+    rows = shop.ask("select count(*) from cache")
+    shop.run("standfast service restart db")
+    assert (shop.ask("select count(*) from cache"), shop.has_slot()) == (rows, True)
 
 
 def change_primaries(shop: Shop) -> None:
@@ -287,7 +301,7 @@ def restore_and_declare(shop: Shop) -> None:
     shop.write_discarded()
     shop.assert_archiving()
     shop.run(
-        "standfast service disable db",
+        "standfast service disable db --force",
         f"{AS_POSTGRES} {shop.tool} --delta --type=name --target=declared restore",
         "standfast replica declare db node1 --yes",
         "standfast replica confirm db --yes",

@@ -251,6 +251,8 @@ def test_upgrade_is_checked_resumed_and_reverted_or_confirmed(directory: str, ne
                 "create unlogged table cache as select 1",
                 "create subscription feed connection 'host=/nonexistent' publication p with (connect = false)",
             )
+            assert "--force" in site.refuse(upgrade)
+            upgrade = upgrade.replace(" --yes", " --force --yes")
             refusal = site.refuse(upgrade.removesuffix(" --yes"))
             assert "empty the unlogged tables postgres.public.cache" in refusal
             assert "disable the subscriptions postgres.feed" in refusal

@@ -374,7 +374,7 @@ def test_paused_patroni_is_replaced(version: int) -> None:
         shell(primary, f"echo 'work_mem = 7MB' >>{PATRONI.data}/postgresql.base.conf")
         assert query(primary, PATRONI, "select pg_reload_conf()") == "t"
         wait_for_row(standby, PATRONI, "show work_mem", "7MB")
-        shell(primary, "standfast service move postgresql vapp1")
+        shell(primary, "standfast service move postgresql vapp1 --force")  # it loses the slot "plain"
         wait_for_status(primary, "Failover safe")
         status = shell(primary, "standfast replica status")
         assert "restart pending" not in status

@@ -8,6 +8,7 @@ from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.replicas.orders import build_assignment
+from standfast.cluster.replicas.switchover import predict_switchover_loss
 from standfast.cluster.state import DrainRequest
 from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.devtools.simulation.faults.fault import Ask, Drain, InstanceDies, LeaveOrderly
@@ -84,8 +85,10 @@ def create_state_with_a_missing_slot():
     run_world(world)
     ((name, replicas),) = states[0].replicas.items()
     slots = {"node1": ("backup", "capture"), "node2": ("backup",)}
+    missing = {"node1": (), "node2": ("capture",)}
     reports = {
-        n: replace(one, report=replace(one.report, slots=slots[n])) for n, one in replicas.reports.items()
+        n: replace(one, report=replace(one.report, slots=slots[n], missing_slots=missing[n]))
+        for n, one in replicas.reports.items()
     }
     return replace(states[0], replicas={name: replace(replicas, reports=reports)})
 
@@ -113,6 +116,15 @@ def test_plan_names_the_slots_that_the_successor_lacks(state):
         ("primary:s0", "although the replication slot capture would be lost")
     ]
     assert [one.loss for one in plan.moves if one.loss] == ["the replication slot capture would be lost"]
+
+
+def test_slot_that_the_successor_has_not_tried_to_copy_is_no_loss(state):
+    replicas = state.replicas["service:s0"]
+    fact = replicas.reports["node2"]
+    reports = replicas.reports | {"node2": replace(fact, report=replace(fact.report, missing_slots=()))}
+    state = replace(state, replicas={"service:s0": replace(replicas, reports=reports)})
+
+    assert predict_switchover_loss(state, "service:s0", "node1", "node2") == ""
 
 
 def test_switchover_that_lasts_is_an_outage():

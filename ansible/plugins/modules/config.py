@@ -49,7 +49,7 @@ options:
     type: bool
     default: false
   force:
-    description: Accept unknown agents, unknown parameters and other likely mistakes.
+    description: Accept a predicted loss, unknown agents and parameters, and other likely mistakes.
     type: bool
     default: false
   cluster_name:

@@ -34,6 +34,10 @@ options:
     description: Remove a node although its services have to move.
     type: bool
     default: false
+  force:
+    description: Remove a node even if data would be lost.
+    type: bool
+    default: false
   wait:
     description: Fail unless every enabled service runs afterwards.
     type: bool
@@ -60,11 +64,13 @@ def main():
         "links": {"type": "list", "elements": "str", "default": []},
         "pairing_codes": {"type": "dict", "default": {}, "no_log": True},
         "allow_interruption": {"type": "bool", "default": False},
+        **commands.FORCE_ARGUMENTS,
         **commands.WAIT_ARGUMENTS,
     }
     module = AnsibleModule(arguments, supports_check_mode=True)
     codes, params = commands.hide_parameters(module, "pairing_codes")["pairing_codes"], module.params
-    options = [*commands.build_options(module, can_wait=False), f"--timeout={params['timeout']}"]
+    options = commands.build_options(module, can_wait=False, can_force=params["state"] == "absent")
+    options += [f"--timeout={params['timeout']}"]
     options += ["--wait"] if params["wait"] else []
     options += [f"--pair={node}={code}" for node, code in codes.items() if code]
     options += ["--yes"] if params["allow_interruption"] else []

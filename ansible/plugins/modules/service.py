@@ -21,7 +21,7 @@ options:
     choices: [enabled, disabled, restarted, frozen, unfrozen]
     required: true
   force:
-    description: Disable or restart the service even if writes may be lost, or it cannot start again.
+    description: Disable or restart the service even if data would be lost, or it cannot start again.
     type: bool
     default: false
 """

@@ -20,7 +20,7 @@ options:
     type: bool
     required: true
   force:
-    description: Begin the standby even if writes may be lost, or a service cannot start on another node.
+    description: Proceed even if data would be lost, or a service cannot start or serve on another node.
     type: bool
     default: false
   wait:
@@ -48,7 +48,7 @@ def main():
         {**arguments, **commands.FORCE_ARGUMENTS, **commands.WAIT_ARGUMENTS}, supports_check_mode=True
     )
     name, verb = module.params["name"], "standby" if module.params["enabled"] else "unstandby"
-    options = commands.build_options(module, can_wait=False, can_force=verb == "standby")
+    options = commands.build_options(module, can_wait=False, can_force=True)
     timeout = module.params["timeout"] if module.params["wait"] else 0
     if timeout != commands.WAIT_ARGUMENTS["timeout"]["default"]:  # release 0.3.0 lacks the option
         options.append(f"--timeout={timeout}")

@@ -1,11 +1,11 @@
 """The rule for every command: a plan that predicts a loss is refused without --force.
 
-A loss is data that a planned stop or switchover would discard, or a running service that would not run afterwards.
+A loss is data that a planned stop or switchover would discard, or a running service that would not serve afterwards.
 A command collects the losses of its plan, and passes them to `require_force`. If it goes ahead, it calls
 `accept_losses` before its request. Failovers and the shutdown of a machine do not come through here.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
 from standfast.alerting.problem_builder import shorten_service_name
@@ -16,7 +16,7 @@ from standfast.text import replace_unprintable
 from standfast.wire.accepted_loss import Loss, build_acceptance
 from standfast.wire.attributes import SetAttribute
 from standfast.wire.control.config_plan import Plan
-from standfast.wire.control.objections import CALL_S_MAX, GetObjections, Objections
+from standfast.wire.control.objections import CALL_S_MAX, GetObjections, Objection, Objections
 from standfast.wire.control.protocol import (
     Acknowledged,
     Answer,
@@ -59,10 +59,11 @@ def accept_losses(ask: _Ask, losses: Iterable[Loss]) -> None:
             raise StandfastError(text, code="request-failed")
 
 
-def has_data_at_risk(status: Status) -> bool:
-    """Return False if no move can lose data, so that a command needs no forecast to find out."""
+def may_predict_loss(status: Status) -> bool:
+    """Return False if no forecast can have a loss, so that a command needs none. Health checks set attributes."""
     reports = (report for _, _, report in _iter_primaries(status))
-    return bool(index_checked_secondaries(status)) or any(r.slots or r.has_unlogged_data for r in reports)
+    has_local_data = any(report.slots or report.has_unlogged_data for report in reports)
+    return has_local_data or bool(status.attributes or index_checked_secondaries(status))
 
 
 def find_losses(ask: _Ask, status: Status, moves: Sequence[Move]) -> tuple[Loss, ...]:
@@ -72,19 +73,25 @@ def find_losses(ask: _Ask, status: Status, moves: Sequence[Move]) -> tuple[Loss,
 
 def list_forecast_losses(moves: Iterable[Move]) -> tuple[Loss, ...]:
     """Return the losses that the daemon has predicted. This suffices if the cluster awaits replication checks itself."""
-    losses = []
-    for move in (move for move in moves if move.loss):
-        clone = get_configured_name(move.service)
-        if move.target is None:
-            event = f"stops on {move.source}"
-        elif move.target == move.source:
-            event = f"restarts on {move.source}"
-        else:
-            event = f"moves to {move.target}"
-        losses.append(
-            _make_loss(clone, f"{move.loss} when the primary of {shorten_service_name(clone)} {event}")
-        )
-    return tuple(losses)
+    return tuple(
+        _make_loss(get_configured_name(move.service), _describe_forecast_loss(move))
+        for move in moves
+        if move.loss
+    )
+
+
+def list_sole_copy_losses(node: str, objections: Iterable[Objection]) -> tuple[Loss, ...]:
+    """Return the services that cannot do without this node, because no other has their complete data."""
+    return tuple(
+        _make_loss(ServiceName(objection.service), objection.describe(node))
+        for objection in objections
+        if objection.is_sole_copy
+    )
+
+
+def list_start_losses(failing: Mapping[ServiceName, str]) -> tuple[Loss, ...]:
+    """Return the result of a failed readiness check as losses."""
+    return tuple(Loss(service, text) for service, text in failing.items())
 
 
 def list_full_stop_losses(status: Status) -> tuple[Loss, ...]:
@@ -98,7 +105,7 @@ def list_full_stop_losses(status: Status) -> tuple[Loss, ...]:
 def find_departure_losses(ask: _Ask, status: Status) -> tuple[Loss, ...]:
     """Return what is lost if the nodes that are `local` in the status stop. A daemon that does not answer has none."""
     nodes = tuple(node.name for node in status.nodes if node.local and node.online)
-    if not nodes or status.maintenance is not None or not has_data_at_risk(status):
+    if not nodes or status.maintenance is not None or not may_predict_loss(status):
         return ()
     if leaving_breaks_quorum(status):
         return list_full_stop_losses(status)
@@ -152,8 +159,26 @@ def index_checked_secondaries(status: Status) -> dict[str, list[str]]:
 
 
 def _iter_failing_starts(plan: Plan) -> Iterator[Loss]:
-    for obstacle in (obstacle for obstacle in plan.obstacles if obstacle.is_new_pointer):
-        yield _make_loss(ServiceName(obstacle.service), obstacle.describe())
+    for obstacle in plan.obstacles:
+        service = ServiceName(obstacle.service)
+        if obstacle.is_new_pointer:
+            yield _make_loss(service, obstacle.describe())
+        elif obstacle.is_fatal:
+            name = shorten_service_name(service)
+            yield _make_loss(
+                service, f"{name} will not start on any node; on {obstacle.node}: {obstacle.cause}"
+            )
+
+
+def _describe_forecast_loss(move: Move) -> str:
+    name = shorten_service_name(get_configured_name(move.service))
+    if not is_primary(move.service):
+        return f"{name} would move to {move.target}, although {move.loss}"
+    if move.target is None:
+        return f"{move.loss} when the primary of {name} stops on {move.source}"
+    if move.target == move.source:
+        return f"{move.loss} when the primary of {name} restarts on {move.source}"
+    return f"{move.loss} when the primary of {name} moves to {move.target}"
 
 
 def _iter_stale_promotions(ask: _Ask, status: Status, moves: Iterable[Move]) -> Iterator[Loss]:

@@ -178,7 +178,8 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast attribute delete", RemoteForm(_CONFIG, "<name> --node --cluster --transient --force", dry_run="-n")),
     ("standfast replica adopt", RemoteForm(
         _CONFIG,
-        "<server> --replicas --address --read-address --replication --requires --health-port --name --data --yes --json",
+        "<server> --replicas --address --read-address --replication --requires --health-port --name --data "
+        "--force --yes --json",
         dry_run="-n",
     )),
     ("standfast replica mirror", RemoteForm(
@@ -193,7 +194,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
         requires="--command", dry_run="-n",
     )),
     ("standfast replica upgrade", RemoteForm(
-        _CONFIG, "<service> --directory --jobs --clone --yes --json", requires="--bindir", dry_run="-n",
+        _CONFIG, "<service> --directory --jobs --clone --force --yes --json", requires="--bindir", dry_run="-n",
     )),
     ("standfast replica set", RemoteForm(_CONFIG, "<setting> --reset --service --yes --json", dry_run="-n")),
     ("standfast replica settings", RemoteForm(_CONFIG, "--service --json")),

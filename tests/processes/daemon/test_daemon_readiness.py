@@ -34,7 +34,11 @@ def test_missing_script_is_named_before_anything_stops():
         other = cluster.other(node)
         eventually(lambda: [row.ready for row in node.status().readiness] == [("vapp1", "vapp2")])
         pid = node.pid_of("web")
-        shown = type_command(node, "resource add web script name=new file=/etc/no-such-script -n")
+        addition = "resource add web script name=new file=/etc/no-such-script"
+        refusal = run(node, f"{addition} --yes --json", 1)
+        assert (refusal["code"], node.status().config_version) == ("loss-predicted", 1)
+        assert refusal["error"].startswith("web will not start on any node")
+        shown = type_command(node, f"{addition} -n --force")
         assert f"cannot start on {node.name}: /etc/no-such-script is missing" in shown
         assert f"cannot fail over to {other.name}: /etc/no-such-script is missing" in shown
         hidden = script.rename(script.with_suffix(".hidden"))
@@ -59,6 +63,9 @@ def test_missing_script_is_named_before_anything_stops():
             (f"node standby {node.name} --yes", 1),
         ):
             assert "nothing was stopped" in str(run(node, command, status))
+        assert f"web cannot start on {other.name}" in run(
+            node, f"constraint add web prefer {other.name} --yes", 1
+        )
         for option, status in (("-r", 239), ("-R", 255)):
             words = [Path(STANDFAST).with_name("clusvcadm"), option, "web"]
             done = subprocess.run(words, env=node.environment, capture_output=True, text=True, check=False)
@@ -170,3 +177,22 @@ def test_process_is_reloaded_once_it_has_a_signal():
         run(node, "resource set web job reload_signal=KILL --wait")
         run(node, "service reload web", 1)
         run(node, "service disable web --wait")
+
+
+def test_standby_to_a_node_that_fails_the_health_check_needs_force():
+    with rig() as cluster:
+        cluster.start(cluster.conf(cluster.service("web")))
+        node = cluster.owner("web")
+        other, check = cluster.other(node), cluster.folder / "check.sh"
+        check.write_text(f'#!/bin/sh\n[ "$STANDFAST_PREFIX" = {node.root} ]\n')
+        check.chmod(0o755)
+        run(node, f"node healthcheck add up script={check} interval=1 damping=0 --service web --keep-running")
+        eventually(
+            lambda: (
+                {(a.node, a.value) for a in node.status().attributes} >= {(node.name, "1"), (other.name, "0")}
+            )
+        )
+        assert "the health check up fails there" in run(node, f"node standby {node.name} --yes", 1)
+        assert node.runs("web")
+        run(node, f"node standby {node.name} --yes --force")
+        assert other.runs("web")

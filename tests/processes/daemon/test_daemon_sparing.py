@@ -51,12 +51,15 @@ def run(node: Node, *words: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-def test_rollouts_wait_and_other_commands_warn_while_a_node_is_needed(cluster: Rig) -> None:
+def test_standby_is_refused_and_rollouts_wait_while_a_node_is_needed(cluster: Rig) -> None:
     vapp1, vapp2 = cluster.nodes
     needed, updated = vapp2.root / "needed", cluster.folder / "updated"
     needed.touch()
     plan = run(vapp1, *build_drain_plan_command("vapp2")[1:])
-    assert (plan.returncode, plan.stderr) == (0, f"warning: {NEEDED}\n")
+    assert (plan.returncode, plan.stderr) == (1, f"warning: {NEEDED}\n")
+    refused = run(vapp1, "node", "standby", "vapp2", "--yes")
+    assert (refused.returncode, f"{NEEDED}; nothing was changed" in refused.stderr) == (1, True)
+    assert run(vapp1, "node", "standby", "vapp2", "--dry-run", "--force").returncode == 0
     assert [one["service"] for one in json.loads(plan.stdout)["objections"]] == ["service:db"]
     assert json.loads(run(vapp2, "drain", "vapp1", "-n", "--json").stdout)["objections"] == []
     assert NEEDED in run(vapp1, "rollout", "--plan", "--", "true").stdout

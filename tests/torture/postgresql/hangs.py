@@ -112,7 +112,7 @@ def switch_over_with_suspended_process(trial: DatabaseTrial, rng: Random) -> Non
     old = trial.judge.writable
     apply_operation({suspend_auxiliary_process: 1}, trial, rng, old)
     trial.is_planned = True
-    trial.start_command("db", rng.choice(trial.names), "standfast service move db")
+    trial.start_command("db", rng.choice(trial.names), "standfast service move db --force")
     trial.await_condition(lambda: trial.judge.writable != old, f"no switchover from {old}")
 
 

@@ -319,7 +319,8 @@ def _switch_over(trial: DatabaseTrial, rng: Random, command: str) -> None:
     trial.record_protected_slots()
     trial.start_command("db", rng.choice(trial.names), f"standfast {command}", lambda: successes.append(old))
     trial.await_condition(lambda: not trial.pending, f"no switchover: no answer to {command}")
-    if successes:  # an edit may just have restarted the target
+    # An edit may just have restarted the target. A restart happens in place if a secondary lacks a slot.
+    if successes and not command.startswith("service restart"):
         trial.await_condition(lambda: trial.judge.writable != old, f"no switchover from {old}")
 
 

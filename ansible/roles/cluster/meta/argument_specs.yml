@@ -17,6 +17,6 @@ argument_specs:
       standfast_services: {type: raw, description: A list of all services.}
       standfast_health_checks: {type: raw, description: A list of all health checks.}
       standfast_allow_interruption: {type: bool, default: false, description: Apply changes that interrupt a service.}
-      standfast_force: {type: bool, default: false, description: Accept unknown agents and other likely mistakes.}
+      standfast_force: {type: bool, default: false, description: Accept a predicted loss and likely mistakes.}
       standfast_wait: {type: bool, default: true, description: Fail unless every enabled service runs.}
       standfast_timeout: {type: raw, default: 300, description: "How long to wait for nodes and for services, in seconds or as a duration such as 5m."}

@@ -43,6 +43,7 @@ _LINE_CHARS_MAX = 1000
     Option("--health-port <port>", "With --replicas: the port of the HTTP health checks"),
     Option("-n, --dry-run", "With --replicas: show the plan and change nothing"),
     Option("--yes", "With --replicas: do not ask for confirmation"),
+    Option("--force", "With --replicas: proceed even if data would be lost", can_abbreviate=False),
     Option("--ssh-user <user>", "With --replicas: log in to other nodes as this user"),
     Option("--pair <node=code>...", "With --replicas: reach a node through its management agent"),
     description="Inspects the running server and prints its service definition, what must be identical on the other nodes, "
@@ -63,6 +64,7 @@ def main(args: Invocation) -> int:
         "health_port",
         "dry_run",
         "yes",
+        "force",
         "ssh_user",
         "pair",
     ):

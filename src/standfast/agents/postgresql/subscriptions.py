@@ -78,8 +78,8 @@ def protect_subscriptions(instance: Instance) -> ReplicaCondition | None:
         with suppress(OSError, OperationError):  # the condition remains, and the next call tries again
             _alter_in_background(instance, oid, databases[oid])
     names = abbreviate_names([each.name for each in found], NAMES_MAX)
-    error = next(filter(None, errors.values()), "")
-    return _build_condition(f"the subscription{'s' * (len(found) > 1)} {names}", error.partition("\n")[0])
+    failure = next(filter(None, errors.values()), "")
+    return _build_condition(f"the subscription{'s' * (len(found) > 1)} {names}", failure.partition("\n")[0])
 
 
 def _build_condition(subject: str, error: str) -> ReplicaCondition:

@@ -9,6 +9,7 @@ from standfast.cli.cluster.operation import (
     OPERATION_OPTIONS,
     run_operation,
 )
+from standfast.cli.services.operation_runner import FORCE
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.operations.cluster.postgresql import AdoptPostgresql
 
@@ -41,6 +42,7 @@ def _parse_address(text: str) -> str:
     Option("--name <name>", "The service's name (default: postgresql)", default="postgresql"),
     Option("--data <directory>", "The server's data directory, if several are running", default=""),
     *OPERATION_OPTIONS,
+    FORCE,
     description="Restarts the server and its standbys under the cluster, and seeds the nodes that have no standby. "
     "It replaces a paused Patroni. "
     '"standfast service adopt --replicas" is the same. '

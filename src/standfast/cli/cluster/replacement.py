@@ -4,6 +4,7 @@ import re
 
 from standfast.cli.cluster.operation import OPERATION_OPTIONS, run_operation
 from standfast.cli.service_state import qualify_service_name
+from standfast.cli.services.operation_runner import FORCE
 from standfast.cli.times import parse_zoned_time
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.ids import ServiceName
@@ -113,6 +114,7 @@ def _restore_backup(args: Invocation) -> int:
     ),
     Option("--clone", "Clone the files instead of copying them, on a file system with reflinks"),
     *OPERATION_OPTIONS,
+    FORCE,
     description=f"Checks all nodes, runs pg_upgrade on the primary, and seeds the secondaries. {_RESUME}",
 )
 def _upgrade_database(args: Invocation) -> int:

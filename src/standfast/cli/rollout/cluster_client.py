@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from standfast.cli.rollout import machine, obstacles
-from standfast.command_line.predicted_losses import has_data_at_risk, list_forecast_losses
+from standfast.command_line.predicted_losses import list_forecast_losses, may_predict_loss
 from standfast.errors import StandfastError, UnreachableError
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status
 from standfast.operations.services.move_checks import find_failing_starts
@@ -46,7 +46,7 @@ class ClusterClient:
 
     def predict_losses(self, nodes: Iterable[str]) -> tuple[Loss, ...]:
         """Return the data that are lost if each of these nodes is taken out in turn."""
-        if not has_data_at_risk(self.fetch_status()):
+        if not may_predict_loss(self.fetch_status()):
             return ()
         return list_forecast_losses(
             move for name in nodes for move in self.drain(name, drained=True, plan=True).moves

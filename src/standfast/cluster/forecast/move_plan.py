@@ -3,7 +3,7 @@
 The prediction is a dry run of the real policy functions.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 
 from msgspec.structs import replace
 
@@ -24,10 +24,13 @@ from standfast.cluster.leaving import describe_drain_obstacle, set_drained
 from standfast.cluster.replicas.availability import find_missing_successor
 from standfast.cluster.replicas.switchover import find_copy_left_to_restart, predict_switchover_loss
 from standfast.cluster.services.readiness import describe_obstacle
+from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.services.stop_obstacles import would_stop_cause_fencing
 from standfast.cluster.state import ClusterState, DrainRequest, MemberStatus, NodeMaintenanceRequest
 from standfast.conf.instances import get_configured_name, get_copy_node, is_copy, is_primary
 from standfast.ids import NodeId, ServiceName
+from standfast.services.scheduler.constraints import Constraints, Fit
+from standfast.services.scheduler.placement import make_constraints
 from standfast.services.scheduler.targets import is_stuck
 from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import RUNNING_STATES, ServiceRecord, ServiceState
@@ -94,7 +97,26 @@ def describe_moves(
     effective = (
         action for action in actions if not confirms_definition(action, state.service(action.service))
     )
-    return [_describe_move(state, request, after, own) for own in group_by_service(effective).values()]
+    moves = [_describe_move(state, request, after, own) for own in group_by_service(effective).values()]
+    if not state.config.rm.checks:
+        return moves
+    constraints = make_constraints(build_scheduler_context(state, state.now_ms).placement)
+    nodeids = {node.name: node.nodeid for node in state.config.nodes}
+    return [_add_failed_check(move, constraints, nodeids) for move in moves]
+
+
+def _add_failed_check(move: Move, constraints: Constraints, nodeids: Mapping[str, NodeId]) -> Move:
+    """Return the move with a loss if it takes a service from a node that passes its health checks to one that fails."""
+    if move.source not in nodeids or move.target is None or move.target not in nodeids:
+        return move
+    present, later = (
+        Fit(failed_checks=constraints.find_failed_checks(move.service, nodeids[node]))
+        for node in (move.source, move.target)
+    )
+    if any(present.failed_checks) or not any(later.failed_checks):
+        return move
+    loss = f"the health check {constraints.name_failed_check(move.service, later, present)} fails there"
+    return replace(move, loss=loss, because=f"{move.because}; {loss}" if move.because else f"although {loss}")
 
 
 def list_restarts_in_place(after: ClusterState, requests: Iterable[ServiceRequest]) -> list[Move]:

@@ -74,9 +74,12 @@ def list_replica_objections(state: ClusterState, nodeid: NodeId) -> Iterator[Obj
         if len(ready) > view.settings.sync_standbys:
             continue
         if behind := others - ready:
-            yield Objection(view.name, f"the copy on {join_nodes(behind)} has not caught up")
+            yield Objection(
+                view.name, f"the copy on {join_nodes(behind)} has not caught up", is_sole_copy=not ready
+            )
         elif not ready:
-            yield Objection(view.name, f"no other copy is running{', except in nosync' if unneeded else ''}")
+            text = f"no other copy is running{', except in nosync' if unneeded else ''}"
+            yield Objection(view.name, text, is_sole_copy=True)
         elif view.settings.policy is ReplicationPolicy.STRICT:
             yield Objection(view.name, 'with replication="strict", writes would block without its copy')
 

@@ -1,5 +1,7 @@
 """Recognizes a planned demotion, which the copies may prepare while the primary still serves."""
 
+from msgspec.structs import replace
+
 from standfast.cluster.modes import is_being_evacuated
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
 from standfast.cluster.state import ClusterState, Outcome
@@ -83,9 +85,12 @@ def predict_switchover_loss(state: ClusterState, clone: ServiceName, source: str
     reports = state.replicas[clone].reports if clone in state.replicas else {}
     if source not in reports:
         return ""
-    return describe_losses(
-        reports[source].report, [report.report for node, report in reports.items() if node == target]
-    )
+    primary, successor = reports[source].report, reports[target].report if target in reports else None
+    if successor is not None and successor.state is ReplicaState.STREAMING:
+        # It has not tried to copy a slot that was created a moment ago, and the switchover waits for that.
+        known = {*successor.slots, *successor.missing_slots}
+        primary = replace(primary, slots=tuple(slot for slot in primary.slots if slot in known))
+    return describe_losses(primary, [successor] if successor else [])
 
 
 def list_copies_to_restart_in_place(state: ClusterState) -> frozenset[ServiceName]:

@@ -139,7 +139,8 @@ class ActivationRunner:
             # A service that the change restarts cannot move until it runs again.
             settled = await self._wait_for_services(activation)
             warnings = [
-                await self._move_service(cluster, name, node, asker, progress) for name, node in moves
+                await self._move_service(cluster, name, node, asker, progress, force=force)
+                for name, node in moves
             ]
             if moves:
                 settled = await self._wait_for_services(activation)
@@ -201,11 +202,11 @@ class ActivationRunner:
         return [(row.state, row.transition_s) for row in self._clusters.get_status(cluster).services]
 
     async def _move_service(
-        self, cluster: str, service: str, node: str, asker: Requester, progress: RunningTask
+        self, cluster: str, service: str, node: str, asker: Requester, progress: RunningTask, *, force: bool
     ) -> str:
         """Move a service to its preferred node. Return a warning if that failed, otherwise ""."""
         await progress.print(f"Moving {service} to {node}\n")
-        command = ("standfast", "move", service, node, "--json")
+        command = ("standfast", "move", service, node, "--json", *(["--force"] if force else ()))
         try:
             out, err, _ = await self._commands.run(cluster, command, asker, within_s=SILENCE_S_MAX)
         except RequestError as failure:

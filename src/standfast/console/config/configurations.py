@@ -82,6 +82,7 @@ class Review(Struct, frozen=True, kw_only=True):
     `warnings` are caused by the change; the active version has the `known_warnings` too.
     `missing_programs` names the nodes to which each warning about a missing program applies.
     `moves` has the target of each service that moves to a newly preferred node after the activation.
+    `failing_moves` says why a service would not start after such a move.
     """
 
     change: PreparedChange | None = None
@@ -91,6 +92,7 @@ class Review(Struct, frozen=True, kw_only=True):
     known_warnings: tuple[Finding, ...] = ()
     missing_programs: dict[Finding, list[str]] = {}
     moves: dict[str, str] = {}
+    failing_moves: dict[str, str] = {}
     error: str = ""
 
 

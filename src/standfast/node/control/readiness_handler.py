@@ -1,7 +1,7 @@
 """Asks all nodes for a readiness check: of the active services, or of those that a planned configuration changes."""
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from msgspec.structs import replace
 
@@ -20,7 +20,7 @@ from standfast.resources.pointer import ACCESS_PARAMETERS
 from standfast.services.scheduler.placement import make_constraints
 from standfast.services.state.restart_needed import resolve_definitions
 from standfast.wire.control.check_trial import CheckResult, ProposedCheck
-from standfast.wire.control.config_plan import Plan, StartObstacle
+from standfast.wire.control.config_plan import Plan, ServicePlan, StartObstacle
 from standfast.wire.control.protocol import Answer, Failure
 from standfast.wire.control.readiness import (
     CheckProposedServices,
@@ -29,7 +29,7 @@ from standfast.wire.control.readiness import (
     ReadinessQuestion,
 )
 from standfast.wire.protocol_versions import CHECK_TRIAL_SINCE, READINESS_SINCE
-from standfast.wire.readiness import Readiness
+from standfast.wire.readiness import Readiness, ServiceResult
 
 PROPOSED_SERVICES_MAX = 100  # in one plan, running services first; no more could be checked in its time
 
@@ -121,8 +121,15 @@ class ReadinessHandler:
             for finding in result.findings
             if finding.readiness is Readiness.NOT_READY and (result.name, finding.resource) in pointers
         }
+        usable = {
+            ServiceName(service.name)
+            for node, question in questions.items()
+            for service in question.services
+            if (service.name, node.name) not in causes
+        }
+        fatal = {key for key in _list_failing_restarts(plan.services, results) if key[0] not in usable}
         obstacles = (
-            StartObstacle(*key, cause, key in targets, key in rejected)
+            StartObstacle(*key, cause, key in targets, key in rejected, key in fatal)
             for key, cause in sorted((causes | rejected).items())
         )
         return replace(plan, obstacles=tuple(obstacles))
@@ -163,6 +170,22 @@ class ReadinessHandler:
         answer = await answers.get()
         assert isinstance(answer, ReadinessAnswer)
         return answer
+
+
+def _list_failing_restarts(
+    steps: Iterable[ServicePlan], results: Mapping[tuple[ServiceName, str], ServiceResult]
+) -> set[tuple[ServiceName, str]]:
+    """Return the service and node of each step that starts a resource of a running service where it is not ready."""
+    failing = set()
+    for step in (step for step in steps if step.before and not is_primary(step.service)):
+        key = get_configured_name(ServiceName(step.service)), step.after
+        if key not in results or results[key].obstacle is None:
+            continue
+        findings = (finding for finding in results[key].findings if finding.resource in step.starts)
+        started = replace(results[key], findings=tuple(findings))
+        if step.what in ("restart", "relocate") or started.obstacle is not None:
+            failing.add(key)
+    return failing
 
 
 def _list_check_tests(config: Cluster) -> list[ProposedCheck]:

@@ -41,7 +41,8 @@ async def collect_shutdown_blockers(service_manager: LocalServiceManager) -> tup
             return Objection(service, describe_exit(None, timed_out_after_s=limit_s))
         if outcome.exit_code in (0, agent_call.UNIMPLEMENTED, agent_call.NOT_INSTALLED):
             return None
-        return Objection(service, extract_last_line(outcome.output) or describe_exit(outcome.exit_code))
+        text = extract_last_line(outcome.output) or describe_exit(outcome.exit_code)
+        return Objection(service, text, is_sole_copy=True)  # an agent that fails cannot rule it out
 
     questions = [
         ask_resource(tree.service, root, node)

@@ -15,6 +15,7 @@ from standfast.conf.edit.service_edits import clone_service, list_services
 from standfast.conf.load import load
 from standfast.conf.syntax.document import Document
 from standfast.errors import StandfastError
+from standfast.ids import ServiceName
 from standfast.operations.cluster.context import (
     ClusterContext,
     ClusterPlan,
@@ -35,6 +36,7 @@ from standfast.wire.steps.postgresql_losses import (
     add_losses,
     describe_unfenced_failover,
     describe_unlogged_loss,
+    list_losses,
 )
 from standfast.wire.steps.postgresql_steps import (
     CheckPostgresqlTarget,
@@ -183,6 +185,7 @@ def _plan_handover(context: ClusterContext, request: AdoptPostgresql, nodes: tup
         summary="",
         changes=changes,
         consequence=add_losses("restarts PostgreSQL", server.unlogged_tables),
+        losses=list_losses(ServiceName(f"service:{request.name}"), server.unlogged_tables),
         diff=change.diff,
         nodes=nodes,
         edit=edit,

@@ -14,7 +14,7 @@ from standfast.operations.cluster.context import ClusterContext, ClusterResult
 from standfast.operations.cluster.replacement import Database, ReplacementPlan
 from standfast.operations.config.change import ChangeConfig
 from standfast.wire.protocol_versions import DATA_OPTIONS_SINCE, DECLARATION_SINCE
-from standfast.wire.steps.postgresql_losses import add_losses, describe_unlogged_loss
+from standfast.wire.steps.postgresql_losses import add_losses, describe_unlogged_loss, list_losses
 from standfast.wire.steps.replacements import DataAction, DataFacts, ReplaceData, Replacement, ReplacementKind
 
 _CONSUMER_NOTE = "pg_upgrade fails if their consumers lag, so stop the writes first"
@@ -86,6 +86,7 @@ class UpgradeDatabase(Struct, frozen=True, kw_only=True):
             summary="",
             changes=changes,
             consequence=add_losses("stops the database while its files are copied", tables, subscriptions),
+            losses=list_losses(database.service, tables, subscriptions),
             diff=change.diff,
             database=database,
             journal=replace(

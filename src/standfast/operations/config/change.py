@@ -53,6 +53,7 @@ from standfast.text import replace_unprintable
 from standfast.this_machine.conf_file import lock_for_edit, replace_file
 from standfast.this_machine.facts import collect_machine_facts
 from standfast.this_machine.required_programs import check_configured_programs
+from standfast.wire.accepted_loss import Loss
 from standfast.wire.control.config import GetPlan, Updated
 from standfast.wire.control.config_plan import Plan, ServicePlan
 from standfast.wire.control.protocol import GetStatus
@@ -69,6 +70,9 @@ class FollowUp(Protocol):
 
     def plan(self) -> tuple[ServicePlan, ...]:
         """Return the actions, which are added to the plan of the change."""
+
+    def find_losses(self) -> tuple[Loss, ...]:
+        """Return the losses of the planned actions."""
 
     def run(self) -> str:
         """Carry out the planned actions. Return a warning if they failed, otherwise ""."""
@@ -245,10 +249,10 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
                 if answer.refusals:
                     raise make_edit_error("\n".join((*answer.refusals, "nothing was changed")))
                 plan = replace(answer, losses=find_config_losses(context.ask, answer))
+                if self.follow_up is not None:
+                    plan = add_plan_steps(plan, self.follow_up.plan(), self.follow_up.find_losses())
                 require_force(plan.losses, force=self.force)
-                return replace(
-                    change, plan=add_plan_steps(plan, self.follow_up.plan() if self.follow_up else ())
-                )
+                return replace(change, plan=plan)
             _pause_before_retry(deadline)
 
 
@@ -313,12 +317,13 @@ def _review_edit(
     return findings, list_new_overrides(earlier.cluster, edited.cluster)
 
 
-def add_plan_steps(plan: Plan, steps: tuple[ServicePlan, ...]) -> Plan:
-    """Return the plan with service actions that follow its activation."""
+def add_plan_steps(plan: Plan, steps: tuple[ServicePlan, ...], losses: tuple[Loss, ...]) -> Plan:
+    """Return the plan with service actions that follow its activation, and their losses."""
     names = {step.service for step in steps}
     return replace(
         plan,
         services=plan.services + steps,
+        losses=plan.losses + losses,
         untouched=tuple(name for name in plan.untouched if name not in names),
     )
 

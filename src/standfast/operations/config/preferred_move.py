@@ -5,6 +5,7 @@ The commands use `PreferredMove`. The console, which reaches the daemon through 
 
 from collections.abc import Iterator, Sequence
 
+from standfast.command_line.predicted_losses import find_losses, list_start_losses
 from standfast.ids import InstanceKind, ServiceName, get_instance_kind
 from standfast.operations.daemon_client import (
     ANSWER_S_MAX,
@@ -12,8 +13,10 @@ from standfast.operations.daemon_client import (
     describe_unexpected_response,
     extract_status,
 )
+from standfast.operations.services.move_checks import find_failing_starts
 from standfast.operations.services.service_operation import fetch_planned_moves, is_success
 from standfast.text import match_node_name
+from standfast.wire.accepted_loss import Loss
 from standfast.wire.control.config_plan import ServicePlan
 from standfast.wire.control.protocol import (
     GetStatus,
@@ -36,6 +39,7 @@ class PreferredMove:
             Operation.MIGRATE if get_instance_kind(service) is InstanceKind.VM else Operation.RELOCATE
         )
         self._target: str | None = None
+        self._moves: tuple[Move, ...] = ()
 
     def plan(self) -> tuple[ServicePlan, ...]:
         """Choose the target, and return the effects on this service and its dependents."""
@@ -46,9 +50,21 @@ class PreferredMove:
                 PlanOperation(operation=self._operation, service=self._service, target=node), self._ask
             )
             if isinstance(answer, Moves) and (steps := list_move_effects(self._service, node, answer)):
-                self._target = node
+                self._target, self._moves = node, answer.moves
                 return steps
         return ()
+
+    def find_losses(self) -> tuple[Loss, ...]:
+        """Return the losses for which `service move` would refuse the planned move. Raises StandfastError."""
+        if self._target is None:
+            return ()
+        status = extract_status(self._ask(GetStatus(), timeout_s=ANSWER_S_MAX))
+        failing = (
+            find_failing_starts(self._ask, status, self._moves, lambda: self._moves)
+            if status.readiness
+            else {}
+        )
+        return (*list_start_losses(failing), *find_losses(self._ask, status, self._moves))
 
     def run(self) -> str:
         """Make the planned move, if any. Return a warning if it failed, otherwise ""."""

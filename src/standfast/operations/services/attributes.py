@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from standfast.command_line.predicted_losses import (
     accept_losses,
     find_losses,
-    has_data_at_risk,
+    may_predict_loss,
     require_force,
 )
 from standfast.errors import StandfastError
@@ -64,7 +64,7 @@ class ChangeAttribute(Struct, frozen=True, kw_only=True):
         moves: tuple[Move, ...] = ()
         if self.needs_forecast:
             moves = forecast_writes(context.ask, writes).moves
-        elif self.wants_forecast or has_data_at_risk(status):
+        elif self.wants_forecast or may_predict_loss(status):
             with suppress(StandfastError):
                 moves = forecast_writes(context.ask, writes).moves
         losses = find_losses(context.ask, status, moves)

@@ -8,7 +8,11 @@ from msgspec.structs import replace
 
 from standfast.alerting.conditions import is_caused_by
 from standfast.alerting.problem_builder import shorten_service_name
-from standfast.command_line.predicted_losses import accept_losses, index_checked_secondaries
+from standfast.command_line.predicted_losses import (
+    accept_losses,
+    index_checked_secondaries,
+    list_start_losses,
+)
 from standfast.conf.instances import get_configured_name, make_copy_name, make_primary_name
 from standfast.errors import StandfastError, UnreachableError
 from standfast.ids import InstanceKind, ServiceName, get_instance_kind
@@ -23,6 +27,7 @@ from standfast.operations.operation import Context
 from standfast.operations.services.move_checks import (
     SERVING_S_MAX,
     await_serving,
+    describe_refusal,
     find_failing_starts,
 )
 from standfast.operations.services.refusal_text import explain_detour, explain_refusal
@@ -219,15 +224,18 @@ class ControlServices(Struct, frozen=True, kw_only=True):
 
     def _add_refusals(self, context: Context, plan: ControlPlan, status: Status) -> ControlPlan:
         """Return the plan of a dry run with the refusals that the readiness checks of `execute` would cause."""
-        refusals = {
-            step.request.service: refusal.text
+        failing = {
+            step.request.service: found
             for step in plan.steps
-            if step.answer is None and (refusal := step.request.check_starts(context, status))
+            if step.answer is None and (found := step.request.find_failing_starts(context, status))
         }
-        if not refusals:
+        if not failing:
             return plan
+        refusals = {name: describe_refusal(found) for name, found in failing.items()}
         if not self.is_bulk:
-            return replace(plan, forecast=Moves(plan.moves, "; ".join(refusals.values())))
+            (found,) = failing.values()
+            forecast = Moves(plan.moves, describe_refusal(found), losses=list_start_losses(found))
+            return replace(plan, forecast=forecast)
         steps = [step for step in plan.steps if step.request.service not in refusals]
         rest = _forecast_steps(context, steps) if steps else ControlPlan(steps=())
         refused = (SkippedService(name, text) for name, text in refusals.items())

@@ -7,9 +7,9 @@ from msgspec import Struct
 from standfast.alerting.problem_builder import shorten_service_name
 from standfast.command_line.predicted_losses import (
     find_losses,
-    has_data_at_risk,
     index_checked_secondaries,
     list_forecast_losses,
+    may_predict_loss,
     require_force,
 )
 from standfast.conf.instances import get_configured_name, is_copy, make_primary_name
@@ -71,10 +71,10 @@ class ServiceOperation(Struct, frozen=True, kw_only=True):
         forecast = self.plan(context)
         return forecast.moves if isinstance(forecast, Moves) else ()
 
-    def check_starts(
+    def find_failing_starts(
         self, context: Context, status: Status, moves: tuple[Move, ...] = ()
-    ) -> ServiceOperationResult | None:
-        """Return a refusal if a move or restart would stop a service that cannot start again. Raises StandfastError.
+    ) -> dict[ServiceName, str]:
+        """Describe each service that a move or restart would stop, and that cannot start again. Raises StandfastError.
 
         `moves` is the forecast, if the caller has one.
         """
@@ -83,9 +83,15 @@ class ServiceOperation(Struct, frozen=True, kw_only=True):
             Operation.MIGRATE,
             Operation.RESTART,
         ):
-            return None
+            return {}
         predict = partial(self.predict_moves, context)
-        if not (failing := find_failing_starts(context.ask, status, moves or predict(), predict)):
+        return find_failing_starts(context.ask, status, moves or predict(), predict)
+
+    def check_starts(
+        self, context: Context, status: Status, moves: tuple[Move, ...] = ()
+    ) -> ServiceOperationResult | None:
+        """Return a refusal if `find_failing_starts` finds any. Raises StandfastError."""
+        if not (failing := self.find_failing_starts(context, status, moves)):
             return None
         return ServiceOperationResult(
             code=Code.FAIL if self.operation is Operation.RESTART else Code.RELOCATE_FAILED,
@@ -110,7 +116,7 @@ class ServiceOperation(Struct, frozen=True, kw_only=True):
                     f"{shorten_service_name(clone)} may lose writes if its copy on {self.target} is promoted"
                 )
                 return (Loss(clone, text, (build_acceptance(clone, self.target, status.time_s),)),)
-        if self.operation not in _INTERRUPTIONS or not has_data_at_risk(status):
+        if self.operation not in _INTERRUPTIONS or not may_predict_loss(status):
             return ()
         if (
             self.operation is Operation.RESTART

@@ -10,6 +10,7 @@ from standfast.command_line.predicted_losses import (
     describe_loss_refusal,
     find_losses,
     list_forecast_losses,
+    list_sole_copy_losses,
     require_force,
 )
 from standfast.errors import StandfastError
@@ -98,6 +99,8 @@ class SetStandby(Struct, frozen=True, kw_only=True):
         # A copy that is still to start cannot be checked. The cluster awaits its check before it promotes it.
         moves = forecast.moves
         losses = find_losses(context.ask, status, moves) if self.standby else list_forecast_losses(moves)
+        if self.standby and not all(map(drained.get, names)):
+            losses += list_sole_copy_losses(" or ".join(names), forecast.objections)
         forecast = replace(forecast, losses=() if forecast.refusal else losses)
         if (
             context.is_dry_run and forecast.losses and not self.force

@@ -69,6 +69,9 @@ class StartObstacle(Struct, frozen=True, omit_defaults=True):
     cause: str
     is_target: bool
     is_new_pointer: bool = False  # the change adds a pointer that does not work there, and needs --force
+    is_fatal: bool = (
+        False  # the service runs now, and no node could start it after the change; this needs --force
+    )
 
     def describe(self) -> str:
         """Return the line for a plan."""

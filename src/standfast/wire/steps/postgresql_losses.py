@@ -5,6 +5,10 @@ Source: the PostgreSQL documentation, CREATE TABLE ("UNLOGGED") and "Logical Rep
 
 from collections.abc import Sequence
 
+from standfast.ids import ServiceName
+from standfast.text import replace_unprintable
+from standfast.wire.accepted_loss import Loss
+
 NAMES_MAX = 20  # in a plan line
 
 # pg_relation_size would wait for a table's lock. A sequence that belongs to a table is reset with it.
@@ -51,3 +55,12 @@ def add_losses(consequence: str, tables: str, subscriptions: str = "") -> str:
     losses = (tables and "empties unlogged tables", subscriptions and "makes subscriptions miss changes")
     *first, last = consequence, *filter(None, losses)
     return f"{', '.join(first)}, and {last}" if first else last
+
+
+def list_losses(service: ServiceName, tables: str, subscriptions: str = "") -> tuple[Loss, ...]:
+    """Return the losses of an adoption or upgrade, which is not meant to discard anything."""
+    texts = (
+        tables and f"the rows of unlogged tables ({tables}) would be lost",
+        subscriptions and f"the subscriptions {subscriptions} would lose their tables and positions",
+    )
+    return tuple(Loss(service, replace_unprintable(text)) for text in texts if text)

@@ -23,7 +23,18 @@ _JSON_PLANS = (
 _FORCIBLE_SINCE = {
     **dict.fromkeys(("move", "restart", "stop", "reload", "ban", "drain"), REPLICATION_CHECK_SINCE),
     **dict.fromkeys(
-        ("unban", "remove-ban", "undrain", "shutdown", "reboot", "rollback", "test", "clone", "unclone"),
+        (
+            "unban",
+            "remove-ban",
+            "undrain",
+            "shutdown",
+            "reboot",
+            "rollback",
+            "test",
+            "upgrade",
+            "clone",
+            "unclone",
+        ),
         SAFE_DEFAULTS_SINCE,
     ),
 }

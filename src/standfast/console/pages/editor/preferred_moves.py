@@ -24,6 +24,7 @@ async def add_preferred_moves(visit: RequestContext, draft: Draft, review: Revie
         return review
     before, after = _read_preferred_nodes(draft.base), _read_preferred_nodes(draft.text)
     moves: dict[str, str] = {}
+    failing: dict[str, str] = {}
     for name in draft.preferences:
         service, nodes = qualify_service_name(name), after.get(name, ())
         is_leaving = any(
@@ -37,9 +38,10 @@ async def add_preferred_moves(visit: RequestContext, draft: Draft, review: Revie
                 visit, build_preview(("standfast", "move", service, node)), Moves
             )
             if forecast is not None and (steps := list_move_effects(service, node, forecast)):
-                plan, moves[service] = add_plan_steps(plan, steps), node
+                plan, moves[service] = add_plan_steps(plan, steps, forecast.losses), node
+                failing |= {loss.service: loss.text for loss in forecast.losses}
                 break
-    return replace(review, plan=plan, moves=moves)
+    return replace(review, plan=plan, moves=moves, failing_moves=failing)
 
 
 def _read_preferred_nodes(text: str) -> dict[str, tuple[str, ...]]:

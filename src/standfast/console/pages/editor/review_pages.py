@@ -201,8 +201,12 @@ async def _render_review(
 def _apply_findings(
     effect: ServiceEffect, step: ServicePlan, findings: Sequence[Finding], review: Review
 ) -> ServiceEffect:
-    """Correct a predicted start with the validator's warnings, which the scheduler's plan does not consider."""
-    if step.what in {"stop", "release"} or not findings:
+    """Correct a predicted start with the plan's losses and the validator's warnings, which its steps do not consider."""
+    if step.what in {"stop", "release"}:
+        return effect
+    if because := _find_start_failure(step, review):
+        return replace(effect, badge=_WILL_NOT_START, place="", because=because)
+    if not findings:
         return effect
     if fatal := [finding for finding in findings if finding.code in PREVENT_START]:
         return replace(effect, badge=_WILL_NOT_START, place="", because=fatal[0].text)
@@ -211,6 +215,16 @@ def _apply_findings(
     if step.what == "start":
         return replace(effect, badge=Badge("warn", "starts, with a warning"), because=findings[0].text)
     return effect
+
+
+def _find_start_failure(step: ServicePlan, review: Review) -> str:
+    """Return why a running service would not start where the plan takes it, or ""."""
+    assert review.plan is not None
+    if step.service in review.failing_moves:
+        return review.failing_moves[step.service]
+    key = get_configured_name(ServiceName(step.service)), step.after
+    fatal = (obstacle for obstacle in review.plan.obstacles if obstacle.is_fatal)
+    return next((obstacle.cause for obstacle in fatal if (obstacle.service, obstacle.node) == key), "")
 
 
 def show_result(visit: RequestContext, layout: str) -> Response:
