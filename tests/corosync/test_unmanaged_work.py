@@ -212,3 +212,61 @@ def test_stop_after_a_loss_of_quorum_is_shown_when_quorum_returns() -> None:
         assert other.run("standfast", "wait", "--timeout", "0", "web").returncode == 1
         eventually(lambda: get_row(other, "web").condition == "running", within_s=90)
         eventually(lambda: has_no_alarm(other))
+
+
+@pytest.mark.long
+def test_move_waits_for_the_stop_of_a_second_instance(nodes: Sequence[Machine]) -> None:
+    owner, standby = nodes
+    slow = SCRIPTS["web"].replace("web.pid", "slow.pid").replace("4321", "5432")
+    slow = slow.replace("stop)", "stop) [ ! -f /run/slow ] || { touch /run/stopping; sleep 8; };")
+    for node in nodes:
+        node.must("install", "-m755", "/dev/null", "/run/slow.sh")
+        node.must("sh", "-c", 'printf %s "$0" >/run/slow.sh', f'#!/bin/sh\ncase "$1" in {slow}\nesac\n')
+    create = "service create slow domain=first --wait --resource script name=slow file=/run/slow.sh"
+    owner.must("standfast", *create.split())
+    owner.must("standfast", "service", "check", "slow")
+    standby.must("sh", "-c", "/run/slow.sh start; touch /run/slow")
+    start_by_hand(owner, "standfast service check slow")
+    eventually(lambda: standby.run("test", "-e", "/run/stopping").returncode == 0)
+
+    owner.must("standfast", "service", "move", "slow", "vapp2", "--wait")
+
+    assert standby.runs().count("sleep 5432") == 1
+    standby.must("/run/slow.sh", "status")
+    assert get_row(owner, "slow").restarts == 0
+
+
+@pytest.mark.long
+def test_second_server_mount_and_ocf_resource_are_stopped() -> None:
+    resources = (
+        "fs name=disk device=/dev/shared1 mountpoint=/run/disk",
+        "nginx name=site config_file=/run/nginx.conf",
+        "redis name=cache config_file=/run/redis.conf directory=/run/redis",
+        "ocf.heartbeat.Dummy name=dummy state=/run/dummy",
+    )
+    prepare = """mkdir /run/disk /run/redis /run/other; chmod 777 /run/redis; echo 'port 6390' >/run/redis.conf
+        echo 'pid /run/site.pid; error_log stderr; events {} http { access_log off; server { listen 81; } }' >/run/nginx.conf
+        sed 's/81/82/; s/site/other/' /run/nginx.conf >/run/other.conf"""
+    by_hand = """mount /dev/shared1 /run/disk; touch /run/dummy; exec >/dev/null 2>&1
+        nginx -e stderr -c /run/nginx.conf; redis-server /run/redis.conf --dir /run/redis --daemonize yes
+        nginx -e stderr -c /run/other.conf; redis-server --port 6391 --dir /run/other --daemonize yes"""
+    with short_folder() as folder, machines(folder, 2, disks=1) as pair:
+        for node in pair:
+            node.must("sh", "-ec", prepare)
+        pair[0].must("mkfs.ext4", "-q", "/dev/shared1")
+        start_all(pair)
+        words = " ".join(f"--resource {resource}" for resource in resources).split()
+        pair[0].must("standfast", "service", "create", "web", "--wait", *words)
+        owner, standby = sorted(pair, key=lambda node: node.name != owner_of(pair[0]))
+        owner.run("standfast", "service", "check", "web")
+
+        standby.must("sh", "-ec", by_hand)
+
+        eventually(
+            lambda: len(list_events(standby, "duplicate.stopped", "web")) == len(resources), within_s=120
+        )
+        left = [line for line in standby.runs() if line.startswith(("nginx: master", "redis-server"))]
+        assert left == ["nginx: master process nginx -e stderr -c /run/other.conf", "redis-server *:6391"]
+        assert standby.run("sh", "-c", "mountpoint /run/disk || test -e /run/dummy").returncode == 1
+        eventually(lambda: has_no_alarm(owner))
+        assert (get_row(owner, "web").condition, get_row(owner, "web").restarts) == ("running", 0)
