@@ -14,6 +14,7 @@ and no further one begins.
 """
 
 import asyncio
+import math
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 
@@ -41,6 +42,9 @@ from standfast.wire.ledger import DUPLICATE_STOPPED, DUPLICATE_SUSPECTED
 from standfast.wire.readiness import FindingKind, Readiness, ReadinessFinding, ServiceResult
 
 SEARCHES_MAX = 2  # at a time, so that they do not compete with the checks of this node's own services
+PROBE_SPACING_S = (
+    1.5  # on average, between the periodic probes of services; each costs about 30 ms of CPU time
+)
 STOPS_MAX = 3  # of one resource within STOP_WINDOW_S; something keeps starting it after that
 STOP_WINDOW_S = 24 * 3600.0
 EXIT_WAITS_S = (
@@ -81,6 +85,7 @@ class DuplicateSearch:
         self._slots = asyncio.Semaphore(SEARCHES_MAX)
         self._searches: dict[ServiceName, asyncio.Task[None]] = {}
         self._cancels: dict[ServiceName, asyncio.Future[None]] = {}  # of the searches that have a slot
+        self._searched_s: dict[ServiceName, float] = {}  # when the last search began
         self._histories: dict[ServiceName, dict[object, _History]] = {}
         self._findings: dict[ServiceName, dict[str, ReadinessFinding]] = {}  # of the probes, by resource
 
@@ -90,7 +95,12 @@ class DuplicateSearch:
         if name in self._searches or self._find_settled_record(name) is None:
             return False
         certain = {found.resource for found in result.findings if found.kind == FindingKind.DUPLICATE}
+        age_s = time.monotonic() - self._searched_s.get(name, -math.inf)
+        is_routine = may_stop and not certain and not self._findings.get(name)
+        if is_routine and age_s < PROBE_SPACING_S * (len(self._searched_s) - 1):
+            return True
         if (root := self._get_root(name)) and (certain or any(map(self._needs_probe, start_order(root)))):
+            self._searched_s[name] = time.monotonic()
             self._searches[name] = self._manager.tasks.create_task(
                 self._search(name, root, certain, may_stop)
             )
@@ -112,6 +122,7 @@ class DuplicateSearch:
 
     def retain(self, services: Collection[str]) -> None:
         """Forget all other services."""
+        self._searched_s = {name: at_s for name, at_s in self._searched_s.items() if name in services}
         self._histories = {name: known for name, known in self._histories.items() if name in services}
         self._findings = {name: known for name, known in self._findings.items() if name in services}
 
