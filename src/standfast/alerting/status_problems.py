@@ -52,7 +52,7 @@ TEXT_CHARS_MAX = 1000
 FORGOTTEN_S = 4 * 3600  # maintenance or a freeze that lasts longer is no longer taken for planned work
 
 _VOTE_OVERRIDE_KEY = f"{ProblemKind.OVERRIDE}:{LOWERED_VOTES}"
-_SHARED_SUBJECTS: dict[str, str] = {Check.CONFIG_STORAGE: RAM_ONLY, Check.QUORUM_DEVICE: "quorum device"}
+SHARED_SUBJECTS: dict[str, str] = {Check.CONFIG_STORAGE: RAM_ONLY, Check.QUORUM_DEVICE: "quorum device"}
 
 
 def assess_status(status: Status, fencing: FenceReport | None = None) -> Status:
@@ -196,7 +196,7 @@ def _convert_health_warning(warning: HealthWarning, status: Status) -> Problem:
     """Return the problem for a warning. Each check of each node has its own key, unless nodes share the cause."""
     severity = Severity.HINT if warning.check in ADVISORY else Severity.DANGER
     kind = ProblemKind.LINK if warning.check == Check.LINK else ProblemKind.WARNING
-    about, page = _SHARED_SUBJECTS.get(warning.check, f"{warning.node} {warning.check}"), "nodes"
+    about, page = SHARED_SUBJECTS.get(warning.check, f"{warning.node} {warning.check}"), "nodes"
     fields = decode_warning(warning, status.storage)
     if item := find_warning_item(status.storage, warning.node, fields):
         severity = Severity.DOWN if item.is_unusable and item.kind in DATA_KINDS else Severity.DANGER

@@ -10,8 +10,10 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from standfast.alerting.problem_text import summarize_problem
+from standfast.alerting.status_problems import SHARED_SUBJECTS
 from standfast.conf.agent_traits import Trait, select_builtin_types
 from standfast.disclosure.public_fields import withhold_private_fields
+from standfast.wire.control.fencing import NO_METHOD_TEXT
 from standfast.wire.control.protocol import CloneStatus, NodeStatus, ServiceStatus, Status
 from standfast.wire.health import Check, FencingPhase, HealthWarning, Problem, ProblemKind
 from standfast.wire.withheld import WITHHELD, get_public_text
@@ -30,6 +32,8 @@ _PUBLIC_CHECKS = frozenset(
 
 _WATCHED_TYPES = select_builtin_types(Trait.SENDS_NO_REQUEST)
 """The resources whose states the daemon writes itself, from what their ports show."""
+
+_SHARED_CAUSES = frozenset(cause for check, cause in SHARED_SUBJECTS.items() if check in _PUBLIC_CHECKS)
 
 _PUBLIC_TOPICS = frozenset(
     {
@@ -108,9 +112,11 @@ def make_problem_public(problem: Problem) -> Problem:
 
 def _is_public(problem: Problem) -> bool:
     topic = problem.key.partition(":")[0].partition("#")[0]
-    if topic == "health":  # `about` ends with the check, unless the nodes share the cause
-        is_shared = not problem.about.startswith(f"{problem.node} ") and problem.kind == ProblemKind.WARNING
-        return is_shared or problem.about.removeprefix(f"{problem.node} ") in _PUBLIC_CHECKS
+    if topic == "health":  # `about` is a node and a check, or a cause that the nodes share
+        check = problem.about.rpartition(" ")[2]
+        return problem.kind != ProblemKind.STORAGE and (
+            check in _PUBLIC_CHECKS or problem.about in _SHARED_CAUSES
+        )
     is_routine_rollout = problem.kind == ProblemKind.ROLLOUT and problem.planned
     return problem.kind in _PUBLIC_KINDS or topic in _PUBLIC_TOPICS or is_routine_rollout
 
@@ -127,7 +133,7 @@ def _make_node_public(node: NodeStatus, health: Iterable[HealthWarning]) -> Node
         public = replace(public, impairment=node.impairment)
     if node.fencing is None:
         return replace(public, note=node.note)
-    if node.fencing.phase == FencingPhase.FAILED and node.fencing.failures:
+    if node.fencing.phase == FencingPhase.FAILED and node.fencing.cause != NO_METHOD_TEXT:
         return replace(public, note=f"{node.name} is lost, and its fencing has failed; {SEE_DETAILS}")
     return replace(public, fencing=node.fencing, note=f"{node.name} is not fenced: {node.fencing.cause}")
 

@@ -5,12 +5,15 @@ from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.alerting.problem_builder import build_warning
+from standfast.alerting.status_problems import complete_status
 from standfast.disclosure.public_answers import make_answer_public
 from standfast.disclosure.public_events import make_event_public, shorten_command
 from standfast.disclosure.public_fields import PUBLIC_FIELDS, withhold_private_fields
 from standfast.disclosure.public_status import make_problem_public
+from standfast.ids import NodeId
 from standfast.wire.control.locks import ClusterEvent
-from standfast.wire.health import ProblemKind, WarningFields
+from standfast.wire.control.protocol import Status
+from standfast.wire.health import Check, HealthWarning, ProblemKind, WarningFields
 from standfast.wire.ledger import LedgerLine, RejectedNode, Requester
 from standfast.wire.reason_encoding import encode_reason
 from standfast.wire.reasons import ReasonCode
@@ -72,6 +75,32 @@ def test_failure_keeps_its_place_its_reason_and_its_result() -> None:
     reason = ReasonCode.START_FAILED(text=CANARY)
     line = replace(LINE, event="service.failed", text=f"on vapp1: {reason}", reason=encode_reason(reason))
     assert make_event_public(replace(line, result="exit 3")).text == "on vapp1: start failed: exit 3"
+
+
+@pytest.mark.parametrize("nodes", [("vapp1",), ("vapp1", "vapp2")], ids=["one node", "merged"])
+@pytest.mark.parametrize(
+    ("check", "is_public"), [(Check.HEALTHCHECK, False), (Check.CLOCK, True), (Check.QUORUM_DEVICE, True)]
+)
+def test_health_warning_is_public_only_if_its_check_is(
+    nodes: tuple[str, ...], check: Check, is_public: bool
+) -> None:
+    health = tuple(
+        HealthWarning(node=node, check=check, text=CANARY, fields=WarningFields(CANARY)) for node in nodes
+    )
+    status = Status(
+        cluster="shop",
+        cluster_id=1,
+        config_version=1,
+        view_id=1,
+        quorate=True,
+        synced=True,
+        local=NodeId(1),
+        nodes=(),
+        services=(),
+        health=health,
+    )
+    public = make_answer_public(complete_status(status, (), None))
+    assert (CANARY.encode() in json.encode(public.problems)) is is_public
 
 
 def test_subscribers_get_no_output() -> None:
