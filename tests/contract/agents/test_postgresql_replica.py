@@ -281,7 +281,13 @@ def test_unused_database_of_a_new_node_is_replaced_without_a_reseed(template: Pa
     with open_copies(template, layout="redhat") as (a, b):
         b.call("stop")
         run_initdb(b.data)
-        run_as_postgres(f"{b.bindir}/pg_ctl", "start", f"-D{b.data}", f"-l{b.folder}/log", f"-o-p15432 -h{b.node} -k{b.folder}")
+        run_as_postgres(
+            f"{b.bindir}/pg_ctl",
+            "start",
+            f"-D{b.data}",
+            f"-l{b.folder}/log",
+            f"-o-p15432 -h{b.node} -k{b.folder}",
+        )
         a.query("insert into t values (1)")
         b.call("start")
         b.follow(a)
