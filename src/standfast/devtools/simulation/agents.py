@@ -31,6 +31,7 @@ from standfast.devtools.simulation.timeline import Timeline, derive_rng
 from standfast.devtools.simulation.trees import STATEFUL, is_shared, list_exclusive_resources
 from standfast.ids import Incarnation, NodeId, ServiceName
 from standfast.node.agents.executor import AgentOutcome
+from standfast.node.services.storage_watch import WATCHED_AGENTS
 from standfast.resources.agent_call import (
     FAILED_PROMOTED,
     NOT_RUNNING,
@@ -105,9 +106,7 @@ class ServiceAgents:
             there is not None and there.truth is ActualState.PART
         ):
             self._record_agent_call(machine, call)
-        if any(
-            o.service == call.service and {o.operation, call.operation} != _MAY_OVERLAP for o in machine.calls
-        ):
+        if any(o.service == call.service and not _may_overlap(o, call) for o in machine.calls):
             text = f"{machine.name} runs two agents of {call.service} at once"
             self._chronicle.append(InvalidAction(self._time.now_ms, text))
         is_rejected = self.defects.is_rejected(call.resource)
@@ -326,3 +325,13 @@ class ServiceAgents:
         if machine.nodeid not in self._chance:
             self._chance[machine.nodeid] = derive_rng(self._scenario.seed, f"agents of {machine.name}")
         return self._chance[machine.nodeid]
+
+
+def _may_overlap(running: AgentCall, new: AgentCall) -> bool:
+    """Return True for a monitor beside `replicate`, and for that of a file system during the stop of another resource."""
+    is_storage_probe = (
+        (running.operation, new.operation) == (AgentOperation.STOP, AgentOperation.STATUS)
+        and new.resource.partition(" ")[0] in WATCHED_AGENTS
+        and new.resource != running.resource
+    )
+    return is_storage_probe or {running.operation, new.operation} == _MAY_OVERLAP
