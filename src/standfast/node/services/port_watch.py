@@ -196,8 +196,9 @@ class PortWatch:
         with ExitStack() as stack:
             sample = _Sample(stack, elapsed_s)
             for server in servers:
+                start_s, last_run = earlier.get(server.pid_file, (0.0, None))
                 with suppress(OSError):
-                    if run := _update_run(server, *earlier.get(server.pid_file, (0.0, None)), sample):
+                    if run := _update_run(server, start_s, last_run, sample):
                         findings[server] = run.judge_ports(sample, server.limits)
                         self._runs[server.pid_file] = server.start_s, run
         return findings
