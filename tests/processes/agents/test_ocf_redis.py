@@ -44,7 +44,7 @@ def write_and_replicate(cluster: OcfCluster, key: str, nodes: set[str]) -> str:
 
 def test_redis_keeps_its_data_through_switchover_node_loss_and_cold_start():
     services, settings = read_example("redis-services"), read_example("redis-settings")
-    settings += "appendfsync always\nrepl-diskless-sync-delay 0\n"
+    settings += "repl-diskless-sync-delay 0\n"
     check = "/etc/redis/check-redis"  # each node has its own /etc
     with open_ocf_cluster(services.replace("/usr/local/bin/check-redis", check)) as cluster:
         nodes = set(cluster.nodes)
