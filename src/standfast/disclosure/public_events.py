@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from standfast.command_line.table import MAIN_PROGRAM, is_subcommand
 from standfast.disclosure.public_fields import withhold_private_fields
-from standfast.ledger.legacy.text import is_operator_decision, split_service_text
 from standfast.ledger.line_fields import get_requester_fields, is_missing_fence_method
 from standfast.wire import ledger
 from standfast.wire.control.locks import ClusterEvent
@@ -74,8 +73,6 @@ def make_history_line_public(line: _LineT) -> _LineT:
     """Return the public form of an event that has only a text."""
     if line.event in _EVENTS_WITH_PUBLIC_TEXT or line.text in _PUBLIC_MARKERS:
         return line
-    if line.event.startswith("service.") and (location := split_service_text(line.text)[0]):
-        return replace(line, text=location)
     return withhold_private_fields(line)
 
 
@@ -92,9 +89,7 @@ def shorten_command(command: str) -> str:
 
 
 def _has_public_text(line: LedgerLine) -> bool:
-    """Return True for an attribute that no health check has set, and a failed fencing that has used no device."""
-    if line.event == "attribute.changed":
-        return is_operator_decision(line.text)
+    """Return True for a failed fencing that has used no device."""
     return is_missing_fence_method(line) and not line.attempt and line.has_fields
 
 
@@ -102,11 +97,11 @@ def _make_service_event_public(line: LedgerLine, public: LedgerLine) -> LedgerLi
     """Rebuild the text of a service's event from its reason, with the result of a failed call in place of its output."""
     substitute = line.result or WITHHELD
     reason = make_reason_public(decode_reason(line.reason), substitute)
-    location, rest = split_service_text(line.text)
-    text = str(reason) if line.reason else rest and WITHHELD
+    location = line.node and f"on {line.node}"
+    text = ": ".join(filter(None, (location, str(reason)))) if line.reason else public.text
     return replace(
         public,
-        text=": ".join(filter(None, (location, text))),
+        text=text,
         reason=encode_reason(reason),
         words=line.words and substitute,
         detail=line.detail and substitute,

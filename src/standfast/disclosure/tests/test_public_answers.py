@@ -105,7 +105,7 @@ def test_health_warning_is_public_only_if_its_check_is(
 
 def test_subscribers_get_no_output() -> None:
     event = ClusterEvent(at_ms=1, event="service.failed", subject="service:web", text=f"on vapp1: {CANARY}")
-    assert make_answer_public(event) == replace(event, text="on vapp1")
+    assert make_answer_public(event) == replace(event, text=WITHHELD)
 
 
 @pytest.mark.parametrize(

@@ -18,6 +18,7 @@ from standfast.membership.view import View
 from standfast.node.control.call_handler import CallHandler
 from standfast.node.control.config_handler import ConfigHandler
 from standfast.node.control.control_socket import ReplyCallback
+from standfast.node.control.event_log_handler import EventLogHandler
 from standfast.node.control.fence_handler import FenceHandler
 from standfast.node.control.forecaster import Forecaster
 from standfast.node.control.handler_context import DaemonContext
@@ -119,6 +120,7 @@ def desk_of(node: Participant, around: Around, folder: Path) -> CallHandler:
         fencing=cast(FenceHandler, None),  # nor about fencing,
         forecaster=cast(Forecaster, None),
         support=cast(SupportHandler, None),  # nor for somebody outside
+        event_log=cast(EventLogHandler, None),
         rollout=cast(RolloutHandler, None),
         peers=cast(PeerQuestionHandler, None),
         readiness=cast(PeerQuestionHandler, None),
