@@ -55,7 +55,7 @@ def list_literals(source: str) -> Iterator[str]:
     skipped = {node.value for node in nodes if isinstance(node, ast.Expr)}
     for node in nodes:
         if isinstance(node, ast.Call) and getattr(node.func, "id", "") in ("Command", "dispatch_command"):
-            skipped.update(ast.walk(node.args[0]))
+            skipped.update(part for name in node.args[:1] for part in ast.walk(name))
         if isinstance(node, ast.Assign) and getattr(node.targets[0], "id", "") == "PROGRAM":
             skipped.add(node.value)
     for node in nodes:
