@@ -79,6 +79,12 @@ _SERVERS = {
 }
 
 
+def list_managed_units(kind: str, parameters: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the units that a resource runs through or replaces."""
+    unit = find_own_unit(kind, parameters)
+    return list_replaced_units(kind, parameters) if unit is None else (unit,)
+
+
 def find_own_unit(kind: str, parameters: Mapping[str, str]) -> str | None:
     """Return the unit through which a resource runs, if any. systemd runs an init script as the unit of its name."""
     if kind in {"systemd", "nginx"} and parameters.get("unit", "").strip():

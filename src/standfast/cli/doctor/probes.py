@@ -37,7 +37,7 @@ from standfast.linux.programs import run_program
 from standfast.linux.unit_guard import GUARD
 from standfast.resources.builtin import DECLARATIONS
 from standfast.resources.drbd_config import LINBIT_AGENT
-from standfast.resources.managed_units import find_own_unit, list_replaced_units
+from standfast.resources.managed_units import list_managed_units
 from standfast.this_machine.facts import build_search_path, list_local_networks
 from standfast.this_machine.node_settings import (
     find_name_override,
@@ -132,9 +132,8 @@ def find_autostart_conflicts(element: Element, root: Path = Path("/")) -> Iterat
 
 def _is_guarded(element: Element, root: Path) -> bool:
     """Return whether the daemon keeps systemd from starting the resource's unit."""
-    parameters = dict(element.attributes)
-    units = (find_own_unit(element.name, parameters), *list_replaced_units(element.name, parameters))
-    return any((root / f"etc/systemd/system/{unit}.d" / GUARD).is_file() for unit in units if unit)
+    units = list_managed_units(element.name, dict(element.attributes))
+    return any((root / f"etc/systemd/system/{unit}.d" / GUARD).is_file() for unit in units)
 
 
 def _find_guest_autostart(guest: str, root: Path) -> Iterator[AutostartConflict]:

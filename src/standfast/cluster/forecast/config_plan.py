@@ -24,8 +24,10 @@ from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.lone_updates import list_inactive_updates
 from standfast.conf.instances import get_configured_name, get_copy_node, is_copy, is_primary
+from standfast.conf.model import Cluster, walk_resources
 from standfast.ids import ServiceName
 from standfast.resources.builtin import AUXILIARY_TYPES
+from standfast.resources.managed_units import list_managed_units
 from standfast.services.clones.copy_set import CopySet
 from standfast.services.clones.rolling_change import (
     describe_awaited_copy,
@@ -38,6 +40,7 @@ from standfast.services.scheduler.operator_advice import format_service_command
 from standfast.services.scheduler.targets import is_stuck
 from standfast.services.state.handover import Handovers
 from standfast.services.state.record import ServiceRecord, ServiceState, is_guest
+from standfast.services.state.restart_needed import resolve_definitions
 from standfast.services.state.sorted_records import find_by_name
 from standfast.wire.accepted_loss import Loss
 from standfast.wire.control.config_plan import IN_TRANSITION, ROLLING_ORDER, Dependent, Plan, ServicePlan
@@ -75,26 +78,50 @@ def build_config_plan(state: ClusterState, forecast: RequestForecast, *, version
         refusals=(forecast.obstacle,) if forecast.obstacle else (),
         needs=(*_list_manual_steps(state, forecast, renames), *deferred.values()),
         decisions=tuple(plan_decisions(state, forecast.after.config)),
-        losses=tuple(_iter_unguarded_guests(state, forecast.after)),
+        losses=tuple(_iter_unguarded_starts(state, forecast.after)),
     )
 
 
-def _iter_unguarded_guests(state: ClusterState, after: ClusterState) -> Iterator[Loss]:
-    """Yield each guest that is added while a node is offline.
+def _iter_unguarded_starts(state: ClusterState, after: ClusterState) -> Iterator[Loss]:
+    """Yield each service that gets a new guest or systemd unit while a node is offline.
 
-    That node boots with its old cluster.conf, and so lets libvirt start the guest, which then corrupts its disks.
+    That node boots with its old cluster.conf, and so lets libvirt or systemd start what is running elsewhere.
     """
     old = {node.nodeid for node in state.config.nodes}
     offline = [
         node.name for node in after.config.nodes if node.nodeid in old and not state.member(node.nodeid)
     ]
-    for service in after.config.rm.services if offline else ():
+    if not offline:
+        return
+    guarded = set[str]().union(*_index_units(state.config).values())
+    units = _index_units(after.config)
+    domains = {domain.name: domain for domain in after.config.rm.domains}
+    for service in after.config.rm.services:
         if is_guest(service.name) and state.service(service.name) is None:
+            starter, nodes = "libvirt", offline
+        elif units[service.name] - guarded and service.clone is None:
+            domain = domains.get(service.domain or "")
+            starter, nodes = "systemd", [node for node in offline if domain is None or domain.allows(node)]
+        else:
+            continue
+        if nodes:
             yield Loss(
                 service.name,
-                f"{service.name} may run twice, because libvirt can start it when {_abbreviate_names(offline)} boots "
+                f"{service.name} may run twice, because {starter} can start it when {_abbreviate_names(nodes)} boots "
                 "with the old configuration",
             )
+
+
+def _index_units(config: Cluster) -> dict[ServiceName, set[str]]:
+    """Return the systemd units that each service runs or replaces."""
+    return {
+        service: {
+            unit
+            for element in walk_resources(tree.children)
+            for unit in list_managed_units(element.type.lower(), dict(element.attributes))
+        }
+        for service, tree in resolve_definitions(config.rm).items()
+    }
 
 
 def _iter_deferred_copies(after: ClusterState) -> Iterator[tuple[str, str]]:

@@ -76,6 +76,25 @@ def test_guest_that_is_added_while_a_node_is_offline_needs_a_force() -> None:
     assert planned(known_after("begin"), "add=vm:new").losses == ()
 
 
+def test_unit_that_is_added_while_a_node_is_offline_needs_a_force() -> None:
+    def list_losses(state: ClusterState, old: str, new: str) -> list[str]:
+        before, after = (
+            _with_web(state.config, version, nfslock="0", recovery=recovery, files=(file,))
+            for version, recovery, file in ((1, "restart", old), (2, "relocate", new))
+        )
+        state = replace(state, config=before)
+        return [loss.text for loss in build_config_plan(state, forecast_of(state, after), version=2).losses]
+
+    story, unit = ("service service:web", "begin"), "/etc/init.d/apache2"
+    reduced = known_after(*story, "leave 3")
+    assert list_losses(reduced, "/a", unit) == [
+        "service:web may run twice, because systemd can start it when node3 boots with the old configuration"
+    ]
+    assert list_losses(reduced, unit, unit) == []
+    assert list_losses(reduced, "/a", "/b") == []
+    assert list_losses(known_after(*story), "/a", unit) == []
+
+
 def test_service_that_cannot_start_without_another_one_is_said_to_stay_stopped() -> None:
     story = ("service db", "service web depend=db depend_mode=soft", "begin", "ask -d db by=1")
     plan = planned(known_after(*story), "without=2")
