@@ -20,6 +20,7 @@ LOCK_GRACE = Path("/proc/fs/lockd/nlm_end_grace")  # Y once the grace period of 
 PORT = 2049
 ANSWER_S_MAX = 3.0
 
+_LOCAL_SERVER = ("127.0.0.1", PORT)
 _MOUNTDS = frozenset(("rpc.mountd", "nfsv4.exportd"))
 _UNLOCK = CONTROL / "unlock_filesystem"
 _CALL_ID = 0x5374_666E
@@ -73,23 +74,25 @@ def find_daemons(names: Collection[str]) -> dict[int, str]:
     return found
 
 
-def is_nfs_responding(*, limit_s: float = ANSWER_S_MAX) -> bool:
+def is_nfs_responding(*, limit_s: float = ANSWER_S_MAX, server: tuple[str, int] = _LOCAL_SERVER) -> bool:
     """Return whether an NFS server answers a NULL call of version 4 or 3."""
     for version in (4, 3):
         with suppress(OSError):
-            if call_nfs(version, 0, b"", limit_s=limit_s) is not None:
+            if call_nfs(version, 0, b"", limit_s=limit_s, server=server) is not None:
                 return True
     return False
 
 
-def call_nfs(version: int, procedure: int, arguments: bytes, *, limit_s: float) -> bytes | None:
-    """Call this node's server, and return the start of the result, or None if it lacks the version.
+def call_nfs(
+    version: int, procedure: int, arguments: bytes, *, limit_s: float, server: tuple[str, int] = _LOCAL_SERVER
+) -> bytes | None:
+    """Call a server, by default this node's, and return the start of the result, or None if it lacks the version.
 
     Raises PermissionError if the server rejects the caller, and another OSError if it does not answer.
     """
     header = struct.pack("!6I", _CALL_ID, _CALL, _RPC_VERSION, _NFS_PROGRAM, version, procedure)
     body = header + (_AUTH_ROOT if procedure else _AUTH_NONE) + _AUTH_NONE + arguments
-    with socket.create_connection(("127.0.0.1", PORT), limit_s) as connection:
+    with socket.create_connection(server, limit_s) as connection:
         connection.sendall(struct.pack("!I", _LAST_FRAGMENT | len(body)) + body)
         with connection.makefile("rb") as stream:
             answer = stream.read(min(int.from_bytes(stream.read(4)) & ~_LAST_FRAGMENT, _ANSWER_BYTES_MAX))

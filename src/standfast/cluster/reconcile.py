@@ -447,7 +447,7 @@ def _reconcile_services(
             wanted = reconcile_service(record, work, me, may_start=False, must_stop="")
         if work.is_retry_due and allowed.may_act and (wanted is None or isinstance(wanted, CleanupFailed)):
             wanted = retry_failed_stop(record, work, state, me) or wanted
-        wanted = wanted or report_blocked_stop(record, work, me, protocol)
+        wanted = wanted or report_blocked_stop(record, work, state, me, protocol)
         wanted = _adjust_for_cluster(wanted, record, state, member, order.own_work)
         wanted = report_stopped_failure(wanted, work, state)
         step: ServiceTask | ServiceFact | BarrierFact | None = gate.filter_step(record, work, wanted)

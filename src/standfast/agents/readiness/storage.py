@@ -3,8 +3,10 @@
 import os
 import re
 import shutil
+import socket
 from pathlib import Path
 
+from standfast.agents import nfs_common
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.readiness.inspection import Inspection
 from standfast.agents.readiness.network import require_route
@@ -23,6 +25,7 @@ from standfast.wire.gfs2_withdrawal import WITHDRAWAL_REMEDY
 
 DEVICE_PROVIDERS = select_builtin_types(Trait.PROVIDES_DEVICE)
 
+_SMB_PORT = 445
 _NOTHING_FOUND = 2  # exit status of blkid
 _IDENTIFIED_TYPES = frozenset(("ext2", "ext3", "ext4", "xfs", "btrfs", "gfs2", "ocfs2"))
 
@@ -56,7 +59,10 @@ def check_file_system(check: Inspection) -> None:
 
 
 def check_network_file_system(check: Inspection) -> None:
-    """Check a `netfs` resource without contacting its server."""
+    """Check a `netfs` resource.
+
+    A silent server leaves the result unknown: it may be a service of the cluster that has yet to start, or use only UDP.
+    """
     there, kind = _check_mount_point(check), check.get("fstype").lower() or "nfs"
     if there is not None and check.get("host") not in there.source:
         _report_occupied(check, there)
@@ -66,7 +72,25 @@ def check_network_file_system(check: Inspection) -> None:
         require_installed(check, "cifs-utils", "mount.cifs")  # the kernel ignores guest and credentials=
     if kind not in check.batch.look_up(_list_file_system_types):
         require_kernel_module(check, f"fs-{kind}", kind)
-    require_route(check, check.get("host"))
+    host, name = check.get("host"), f"netfs:{check.resource.name}"
+    require_route(check, host)
+    if any(finding.resource == name for finding in check.findings.values()):
+        return
+    if not check.batch.look_up(is_file_server_responding, host, kind, check.get("options")):
+        check.report_unknown(f"the file server {host} does not respond")
+
+
+def is_file_server_responding(host: str, kind: str, options: str) -> bool:
+    """Return whether the server of a mount answers an NFS NULL call, or for CIFS accepts a connection."""
+    given = re.search(r"(?:^|,)port=([1-9]\d{0,4})(?:,|$)", options, re.ASCII)
+    port = int(given[1]) if given else _SMB_PORT if kind == "cifs" else nfs_common.PORT
+    try:
+        if kind != "cifs":
+            return nfs_common.is_nfs_responding(server=(host, port))
+        socket.create_connection((host, port), nfs_common.ANSWER_S_MAX).close()
+    except (OSError, OverflowError):
+        return False
+    return True
 
 
 def check_bind_mount(check: Inspection) -> None:

@@ -40,7 +40,12 @@ from standfast.services.scheduler.placement import (
 )
 from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.failed_stop import get_goal_after_failure
-from standfast.services.state.on_fail import BLOCKED_STOP, list_hard_recovery_services, may_fence_blocked_stop
+from standfast.services.state.on_fail import (
+    BLOCKED_STOP,
+    list_hard_recovery_services,
+    may_fence_blocked_stop,
+    uses_file_server,
+)
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.wire.health import OverdueAction
 from standfast.wire.protocol_versions import EVACUATION_SINCE
@@ -65,11 +70,30 @@ def find_blocked_stop(state: ClusterState) -> tuple[ServiceName, Member] | None:
             and may_fence_impaired_node(state, member.nodeid)
             and not find_missing_successor(state, member.nodeid)
             and _would_start_elsewhere(
-                replace(record, owner=member.nodeid), _build_failover_context(state, member).placement
+                replace(record, owner=member.nodeid),
+                _limit_to_file_server_clients(
+                    state, record, _build_failover_context(state, member).placement
+                ),
             )
         ):
             return record.name, member
     return None
+
+
+def _limit_to_file_server_clients(
+    state: ClusterState, record: ServiceRecord, placement: PlacementContext
+) -> PlacementContext:
+    """Leave out the nodes whose readiness check has not reached all file servers of the service."""
+    if not uses_file_server(state.config, record.name):
+        return placement
+    clients = {
+        member.nodeid
+        for member in state.members
+        for result in member.readiness
+        if result.name == record.name
+        and all(finding.resource.partition(":")[0] not in ("netfs", "") for finding in result.findings)
+    }
+    return replace(placement, online=tuple(nodeid for nodeid in placement.online if nodeid in clients))
 
 
 def _is_failover_blocked(state: ClusterState, record: ServiceRecord, member: Member) -> bool:

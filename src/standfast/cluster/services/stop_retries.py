@@ -17,7 +17,7 @@ from standfast.cluster.state import ClusterState
 from standfast.conf.policy_model import OnFail
 from standfast.ids import NodeId, ServiceName
 from standfast.services.instance_index import index_instances
-from standfast.services.state.on_fail import BLOCKED_STOP, is_left_untouched
+from standfast.services.state.on_fail import BLOCKED_STOP, is_left_untouched, uses_file_server
 from standfast.services.state.proposal import CleanupFailed, ProbeDelayed
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.work.reconcile import Phase, ServiceWork
@@ -56,16 +56,22 @@ def report_second_instance(
 
 
 def report_blocked_stop(
-    record: ServiceRecord | None, work: ServiceWork, me: NodeId, protocol: int
+    record: ServiceRecord | None, work: ServiceWork, state: ClusterState, me: NodeId, protocol: int
 ) -> ProbeDelayed | None:
-    """Return a report if the record of a failed service does not say whether this node's latest stop was blocked."""
+    """Return a report if the record of a failed service does not say whether this node's latest stop was blocked.
+
+    A service with a file server counts as blocked only from its second retry. The other nodes have then checked their
+    readiness since the server fell silent.
+    """
     if record is None or work.phase is not Phase.BROKEN or protocol < SAFE_DEFAULTS_SINCE:
         return None
     if record.state is not ServiceState.FAILED or me not in record.may_run_on:
         return None
-    if work.is_blocked == ((me, BLOCKED_STOP) in record.delays):
+    is_early = work.retry_delay_ms < 2 * STOP_RETRY_MS
+    is_blocked = work.is_blocked and not (is_early and uses_file_server(state.config, record.name))
+    if is_blocked == ((me, BLOCKED_STOP) in record.delays):
         return None
-    text = BLOCKED_STOP if work.is_blocked else FAILED_STOP
+    text = BLOCKED_STOP if is_blocked else FAILED_STOP
     return ProbeDelayed(service=record.name, generation=record.generation, text=text)
 
 

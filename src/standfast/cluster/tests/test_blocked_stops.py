@@ -3,12 +3,16 @@
 import pytest
 
 from standfast.cluster.explanation.status import build_cluster_status
+from standfast.cluster.participant_events import ReadinessChecked
 from standfast.cluster.services.stop_retries import STOP_RETRY_MS
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.services.state.record import ServiceState
+from standfast.wire.readiness import Readiness, ReadinessFinding, ServiceResult
 
 WEB = "service:web"
 SCRIPT = '<script name="a" file="/a"/>'
+NETFS = '<netfs name="a" host="filer" export="/a" mountpoint="/a"/>'
+TWO_RETRIES = (f"time {STOP_RETRY_MS}", f"time {2 * STOP_RETRY_MS}")
 MONITOR_FAILS = f"check {WEB} failed"
 
 
@@ -78,6 +82,30 @@ def test_stop_that_is_no_longer_blocked_fences_no_node():
     cluster.world.agents.blocked.clear()
     cluster.tell(f"time {STOP_RETRY_MS}", "undrain 3 by=1", "time 1000")
     assert list_fenced_nodes(cluster) == []
+
+
+def report_readiness(cluster, *unknown):
+    """Let node 3 report a check that leaves these resources unknown."""
+    findings = tuple(
+        ReadinessFinding(readiness=Readiness.UNKNOWN, resource=one, cause=one) for one in unknown
+    )
+    results = (ServiceResult(name=WEB, findings=findings),)
+    cluster.world.feed(cluster.world.machines[3], ReadinessChecked(results=results))
+    cluster.tell("settle")
+
+
+@pytest.mark.parametrize(("unknown", "fenced"), [("netfs:a", []), ("", []), ("process:b", [2])])
+def test_node_is_fenced_for_a_file_server_only_if_a_successor_still_reaches_it(unknown, fenced):
+    cluster = ConstrainedCluster(write_service(resource=NETFS))
+    report_readiness(cluster)
+    assert block_stops(cluster, MONITOR_FAILS) == []  # that result may be older than the outage
+    report_readiness(cluster, unknown)
+    assert block_stops(cluster, *TWO_RETRIES) == fenced
+
+
+def test_node_is_not_fenced_for_a_file_server_that_no_successor_has_checked():
+    cluster = ConstrainedCluster(write_service(resource=NETFS))
+    assert block_stops(cluster, MONITOR_FAILS, *TWO_RETRIES) == []
 
 
 def describe_service(cluster):

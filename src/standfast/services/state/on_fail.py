@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from standfast.conf.instances import is_primary, list_instances
-from standfast.conf.model import Cluster, ResourceElement, Service
+from standfast.conf.model import Cluster, ResourceElement, Service, walk_resources
 from standfast.conf.policy_model import OnFail
 from standfast.conf.syntax.values import read_flag
 from standfast.ids import NodeId, ServiceName
@@ -46,6 +46,12 @@ def may_fence_blocked_stop(config: Cluster, name: ServiceName) -> bool:
     element = next(element for other, element in _iter_policy_elements(config) if other.name == name)
     is_hard = read_flag(element.get("hardrecovery") or "")
     return not _forbids_killing(tree) if is_hard is None else is_hard
+
+
+def uses_file_server(config: Cluster, name: ServiceName) -> bool:
+    """Return True if the instance has a `netfs` resource. An outage of its server blocks the service on every node."""
+    tree = resolve_instance_definitions(config).get(name)
+    return tree is not None and any(element.type.lower() == "netfs" for element in walk_resources((tree,)))
 
 
 def _forbids_killing(element: ResourceElement) -> bool:
