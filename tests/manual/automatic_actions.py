@@ -225,7 +225,8 @@ def _list_fencings() -> Iterator[Row]:
         "A disk hangs, or a killed process does not exit, and that blocks a failover",
         fence,
         (
-            f"{hung_disk.MONITOR_ANSWER_S_MAX:g} s for the monitor, and {hung_disk.ANSWER_S_MAX:g} s for each stop; "
+            f"{hung_disk.MONITOR_ANSWER_S_MAX:g} s for the monitor ({2 * agent_call.STATUS_S_MAX} s on "
+            f"multipath, iSCSI, NVMe or DRBD), and {hung_disk.ANSWER_S_MAX:g} s for each stop; "
             f"{program_stop.KILL_S_MAX:g} s after SIGKILL"
         ),
         "hardrecovery kill monitor.timeout",

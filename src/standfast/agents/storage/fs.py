@@ -183,7 +183,7 @@ def _status(env: Mapping[str, str], out: TextIO) -> None:
     if not is_quick and get_check_depth(env) >= mounts.LIST_DEPTH:
         disk = disks.read_recorded_disk(_locate_disk_record(env)) or disks.find_mounted_disk(there)
         if disk is not None:
-            check_disk_answers(env, disk.path)
+            check_disk_answers(env, disk.path, disk.number)
     if parameter(env, "fstype") != "tmpfs" and not disks.is_mount_of_disk(
         there, disks.find_disk(require_parameter(env, "device", "/dev/sdb1"), there)
     ):

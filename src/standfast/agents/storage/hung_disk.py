@@ -11,20 +11,24 @@ kernel, and no later stop succeeds until they have ended.
 import errno
 import mmap
 import os
+import re
 import select
 import signal
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import TextIO
 
-from standfast.agents.contract import Exit, OperationError, get_hang_timeout_s, log_line
+from standfast.agents.contract import Exit, OperationError, get_hang_timeout_s, get_probe_timeout_s, log_line
+from standfast.linux.block_device import read_attribute
 from standfast.wire.agent_calls import BLOCKED, NODE_VARIABLE
 
 ANSWER_S_MAX = 30.0  # during a stop; the default timeout of a SCSI command
-MONITOR_ANSWER_S_MAX = 60.0  # longer, so that a path failover interrupts no service
+MONITOR_ANSWER_S_MAX = 60.0  # for a disk that has no reason to pause
 READ_INTERVAL_S = 1.0
+_PAUSING_DEVICE = re.compile(r"/(drbd\d+|session\d+|nvme-fabrics|nvme-subsystem)(/|$)")  # in a path of sysfs
 _READ_BYTES = 64 * 1024  # a multiple of every logical block size
 
 
@@ -62,13 +66,29 @@ def watch_disk(env: Mapping[str, str], out: TextIO, path: str) -> HungStorageWat
     return HungStorageWatch(env, out, f"the disk {path}", partial(read_uncached, path))
 
 
-def check_disk_answers(env: Mapping[str, str], path: str) -> None:
-    """Raise OperationError if a monitor's read of a block device gets no answer. An explicit timeout is used in full."""
-    limit_s = get_hang_timeout_s(env, MONITOR_ANSWER_S_MAX)
+def check_disk_answers(env: Mapping[str, str], path: str, number: str) -> None:
+    """Raise OperationError if a monitor's read of a block device gets no answer. `number` is `major:minor`.
+
+    With an explicit timeout, or a device that may pause, the monitor times out instead, and so is repeated once.
+    """
+    is_patient = may_pause(Path("/sys/dev/block", number))
+    limit_s = get_probe_timeout_s(env) if is_patient else get_hang_timeout_s(env, MONITOR_ANSWER_S_MAX)
     if _is_unanswered(partial(read_uncached, path), limit_s):
         raise OperationError(
             Exit.GENERIC, f"the disk {path} has not answered for {limit_s:.0f} s; see the kernel log: dmesg"
         )
+
+
+def may_pause(directory: Path) -> bool:
+    """Return whether the device with this sysfs directory, or one below it, holds requests while it recovers by itself.
+
+    DRBD does so until its peer is fenced, multipath during a path failover, and iSCSI and NVMe until they reconnect.
+    """
+    real = directory.resolve()
+    if _PAUSING_DEVICE.search(str(real)) or read_attribute(real / "dm/uuid").startswith("mpath-"):
+        return True
+    whole = real.parent if (real / "partition").exists() else real
+    return any(map(may_pause, whole.glob("slaves/*")))
 
 
 def read_uncached(path: str) -> None:
