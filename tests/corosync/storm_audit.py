@@ -23,6 +23,7 @@ ORDINARY = (
     "daemon.woke",  # the same
     "fence_daemon/@post_join_delay",  # these tests are in a hurry
     "has no link",  # a machine whose power goes may notice that its wire is dead
+    "the status check of stubborn",  # the tests' agent of that name reports success on every node
 )
 """Words of the lines of trouble that need no explanation."""
 
