@@ -9,13 +9,14 @@ A stuck queue is a hang unless one of these explains it, in this order:
     starting    The server has not been seen to accept any connection, and has not had its startup period yet.
     saturated   It exchanges data on other connections of this port.
     busy        It computes, or reads or writes files, as for a slow request or a backup.
-    saturated   It has connections, and owes none of them an answer: idle sessions have used up its limit.
+    saturated   It has as many connections as it ever had, and owes none an answer: idle sessions use up its limit.
 
-Only a hang leads to a recovery. So does computing without I/O once it has lasted SPIN_S: that is an endless loop.
+A hang leads to a recovery. The weakest explanations expire after DOUBT_S: computing without I/O is then an endless
+loop, and fewer than SESSION_LIMIT_MIN idle sessions are the pooled connections of a deadlocked server.
 """
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from enum import IntEnum
 
 from msgspec import Struct
@@ -26,7 +27,8 @@ from standfast.resources.endpoint import STARTUP_WAIT_S
 
 REPORT_S = 11  # with the sampling interval, a hang is in the status within 15 s
 BUSY_REPORT_S = 60  # a busy server that lets clients wait for less is only noted
-SPIN_S = 240
+DOUBT_S = 240
+SESSION_LIMIT_MIN = 16
 WORK_WINDOW_S = 8  # over which a server's use of the processor and of files is averaged
 BUSY_CPU_SHARE = 0.1  # of one core; the background threads of a deadlocked server use less
 BUSY_BYTES_PER_S = 16 * 1024
@@ -72,6 +74,7 @@ class AcceptQueue:
         self._no_io_s = 0.0  # the part of that without significant I/O
         self._idle_s = 0.0  # the part of that without significant computing
         self._owed_s = 0.0  # the part of the silence since its connections were last all idle
+        self._accepted_max = 0  # the most connections that the server has had in one sample
         self._is_starting = False
         self._waiting: set[int] | None = None  # by cookie; None unless the last sample had the connections
         self._accepted: dict[int, tuple[int, int]] = {}  # the bytes that the server has read and sent
@@ -97,7 +100,8 @@ class AcceptQueue:
                 for found in closed
                 if found.state != TcpState.TIME_WAIT or TIME_WAIT_MS - found.timer_ms >= running_s * 1000
             }
-        self.has_accepted |= any(found.inode for found in connections)
+        self._accepted_max = max(self._accepted_max, sum(bool(found.inode) for found in connections))
+        self.has_accepted |= self._accepted_max > 0
         self.has_accepted |= any(found.cookie not in self._inherited for found in closed)
 
     def record_connections(
@@ -121,11 +125,12 @@ class AcceptQueue:
         else:
             self._stuck_s += elapsed_s
             self._record_work(measure_work(), elapsed_s)
+        self._accepted_max = max(self._accepted_max, len(served))
         self._is_starting = may_be_starting and not self.has_accepted
         has_exchanged = any(self._accepted.get(cookie, now) != now for cookie, now in accepted.items())
         if self._is_starting or has_exchanged:
             self._silent_s = self._no_io_s = self._idle_s = self._owed_s = 0.0
-        elif served and not any(map(_awaits_server, served)):
+        elif 0 < len(served) == self._accepted_max and not any(map(_awaits_server, served)):
             self._owed_s = 0.0
         self.length, self._waiting, self._accepted = length, waiting, accepted
 
@@ -137,7 +142,9 @@ class AcceptQueue:
             return QueueVerdict.STARTING
         if self._silent_s < limits.report_s:
             return QueueVerdict.SATURATED
-        if min(self._no_io_s, self._owed_s) >= max(SPIN_S, limits.hang_s):
+        has_many_sessions = len(self._accepted) >= SESSION_LIMIT_MIN
+        doubt_s = min(self._no_io_s, self._owed_s) if has_many_sessions else self._no_io_s
+        if doubt_s >= max(DOUBT_S, limits.hang_s):
             return QueueVerdict.FAILED
         if self._idle_s < limits.report_s:
             return QueueVerdict.BUSY if self._stuck_s < BUSY_REPORT_S else QueueVerdict.OVERLOADED
@@ -176,6 +183,13 @@ class AcceptQueue:
     def _restart_timers(self) -> None:
         self._stuck_s = self._silent_s = self._no_io_s = self._idle_s = self._owed_s = 0.0
         self._work.clear()
+
+
+def combine_verdicts(verdicts: Collection[QueueVerdict]) -> QueueVerdict:
+    """Return the verdict on a server from those on its ports. Its connection limit may apply to all ports together."""
+    if QueueVerdict.SATURATED in verdicts:
+        return QueueVerdict.SATURATED
+    return max(verdicts, default=QueueVerdict.SERVING)
 
 
 def _awaits_server(connection: TcpSocket) -> bool:

@@ -21,7 +21,13 @@ from standfast.ids import ServiceName
 from standfast.linux import tcp_sockets
 from standfast.linux.process_table import read_proc_file, read_start_time, scan_other_processes
 from standfast.linux.tcp_sockets import TcpSocket
-from standfast.node.services.accept_queue import AcceptQueue, QueueLimits, QueueVerdict, Work
+from standfast.node.services.accept_queue import (
+    AcceptQueue,
+    QueueLimits,
+    QueueVerdict,
+    Work,
+    combine_verdicts,
+)
 from standfast.node.services.process_exit_watch import RecordedProcess, read_pid_file
 
 ELAPSED_S_MAX = 3.0  # counted between two samples, because the server may have been paused with the daemon
@@ -42,7 +48,7 @@ class WatchedServer(Struct, frozen=True, kw_only=True):
 
 
 class PortFinding(Struct, frozen=True, kw_only=True):
-    """The worst verdict on a server's ports. `port` is 0 if it listens on none."""
+    """The verdict on a server, and the port that shows it. `port` is 0 if it listens on none."""
 
     process: RecordedProcess
     running_s: float
@@ -134,7 +140,7 @@ class _ServerRun:
             return True
 
     def judge_ports(self, sample: _Sample, limits: QueueLimits) -> PortFinding:
-        """Sample each accept queue, and return the worst verdict."""
+        """Sample each accept queue, and return the verdict on the server."""
         running_s = sample.now_s - self._began_s
         for port, length in self._measure_queues(sample).items():
             queue = self._queues[port]
@@ -151,10 +157,10 @@ class _ServerRun:
                 sample.elapsed_s,
                 may_be_starting=running_s < limits.startup_s,
             )
-        verdicts = (
-            (queue.judge(limits), queue.has_accepted, port[2]) for port, queue in self._queues.items()
-        )
-        verdict, has_accepted, number = max(verdicts, default=(QueueVerdict.SERVING, False, 0))
+        verdicts = {port: queue.judge(limits) for port, queue in self._queues.items()}
+        verdict = combine_verdicts(verdicts.values())
+        ports = ((self._queues[port].has_accepted, port[2]) for port in verdicts if verdicts[port] is verdict)
+        has_accepted, number = max(ports, default=(False, 0))
         return PortFinding(
             process=self.process, running_s=running_s, verdict=verdict, port=number, has_accepted=has_accepted
         )

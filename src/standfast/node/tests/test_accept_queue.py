@@ -4,9 +4,16 @@ import itertools
 from collections.abc import Callable
 
 import pytest
+from msgspec.structs import replace
 
 from standfast.linux.tcp_sockets import TcpSocket, TcpState
-from standfast.node.services.accept_queue import AcceptQueue, QueueLimits, Work
+from standfast.node.services.accept_queue import (
+    AcceptQueue,
+    QueueLimits,
+    QueueVerdict,
+    Work,
+    combine_verdicts,
+)
 
 Sample = tuple[int, list[TcpSocket], Work]  # the length of the queue, the connections, and the server's work
 
@@ -16,6 +23,10 @@ IDLE_SESSION = TcpSocket(state=TcpState.ESTABLISHED, cookie=-2, inode=2, receive
 
 def list_waiting(count: int, first: int = 0) -> list[TcpSocket]:
     return [TcpSocket(state=TcpState.ESTABLISHED, cookie=first + number) for number in range(count)]
+
+
+def list_idle_sessions(count: int) -> list[TcpSocket]:
+    return [replace(IDLE_SESSION, cookie=-100 - number) for number in range(count)]
 
 
 def make_download(time_s: int) -> TcpSocket:
@@ -81,6 +92,16 @@ HANG = "hung 12, failed 41"
             id="hangs after a backup",
         ),
         pytest.param(
+            lambda t: (1, [*list_idle_sessions(20), *[REQUEST] * (t < 3), *list_waiting(1)], Work()),
+            HANG,
+            id="only idle sessions remain",
+        ),
+        pytest.param(
+            lambda _: (1, [IDLE_SESSION, *list_waiting(1)], Work()),
+            "saturated 12, failed 241",
+            id="one idle session",
+        ),
+        pytest.param(
             lambda _: (1, list_waiting(1), Work()), "starting 12, hung 250, failed 279", id="never starts"
         ),
     ],
@@ -106,7 +127,9 @@ def test_hang_is_reported_and_then_fails(take_sample: Callable[[int], Sample], e
             id="serves another client",
         ),
         pytest.param(
-            lambda _: (1, [IDLE_SESSION, *list_waiting(1)], Work()), "saturated 12", id="idle sessions"
+            lambda _: (1, [*list_idle_sessions(20), *list_waiting(1)], Work()),
+            "saturated 12",
+            id="idle sessions",
         ),
         pytest.param(
             lambda t: (1, [REQUEST, *list_waiting(1)], Work(io_bytes=t * 10**6)),
@@ -114,7 +137,7 @@ def test_hang_is_reported_and_then_fails(take_sample: Callable[[int], Sample], e
             id="long backup",
         ),
         pytest.param(
-            lambda t: (1, [IDLE_SESSION, *list_waiting(1)], Work(cpu_s=t)),
+            lambda t: (1, [*list_idle_sessions(20), *list_waiting(1)], Work(cpu_s=t)),
             "busy 12, overloaded 61",
             id="computes after it has begun its reply",
         ),
@@ -127,6 +150,11 @@ def test_hang_is_reported_and_then_fails(take_sample: Callable[[int], Sample], e
 )
 def test_working_server_never_hangs(take_sample: Callable[[int], Sample], expected: str) -> None:
     assert list_verdicts(take_sample) == expected
+
+
+def test_port_that_waits_for_the_limit_of_another_does_not_hang() -> None:
+    assert combine_verdicts([QueueVerdict.FAILED, QueueVerdict.SATURATED]) is QueueVerdict.SATURATED
+    assert combine_verdicts([QueueVerdict.FAILED, QueueVerdict.SERVING]) is QueueVerdict.FAILED
 
 
 def test_explicit_limits_apply() -> None:
