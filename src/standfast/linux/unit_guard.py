@@ -11,6 +11,7 @@ A guard has no effect without cluster.conf or without this module, since nothing
 Source: systemd.unit(5), "Conditions and Asserts".
 """
 
+import glob
 import re
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
@@ -136,8 +137,11 @@ def _render_guard(properties: _Properties, holders: Collection[str], cluster_con
     permits = (
         _locate_mark(unit, mark) for unit in sorted(holders) for mark in (Mark.STARTED, Mark.UNMANAGED)
     )
-    for path in (*map(str, permits), f"!{cluster_conf}", f"!{__file__}"):
+    for path in (*map(str, permits), f"!{cluster_conf}"):
         lines.append(f"ConditionPathExists=|{path.replace('%', '%%')}")
+    # An upgrade of the distribution moves this module to the directory of another Python version.
+    module = re.sub(r"/python3\.[0-9]+/", "/python3.*/", glob.escape(__file__))
+    lines.append(f"ConditionPathExistsGlob=|!{module.replace('%', '%%')}")
     return "\n".join((*lines, ""))
 
 

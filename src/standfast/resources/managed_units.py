@@ -68,7 +68,7 @@ _SERVERS = {
             "config_file": ("/etc/redis/redis.conf", "/etc/redis.conf", "/etc/valkey/valkey.conf"),
             "directory": ("/var/lib/redis", "/var/lib/valkey"),
         },
-        r"--dir|--port|--dbfilename|--include",
+        r"--dir|--dbfilename|--include",
     ),
     "samba": _Server(
         ("smbd", "nmbd", "smb", "nmb"), {"config_file": ("/etc/samba/smb.conf",)}, r"-s|--configfile"

@@ -42,6 +42,7 @@ class Check(StrEnum):
     PACEMAKER_COMMANDS = "pacemaker-commands"
     RESTART = "restart"
     START_AT_BOOT = "start-at-boot"
+    UNIT_GUARD = "unit-guard"
     ALERT_DELIVERY = "alert-delivery"
     ALERT_SERVICE = "alert-service"
 

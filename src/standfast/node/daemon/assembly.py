@@ -278,13 +278,16 @@ class Daemon:
             handle_application_call=ApplicationApi(self._locks, self._attributes, history).handle_call,
         )
         systemd = None if paths.prefix else find_systemd()  # nodes below a prefix share the machine's units
+        self._guards = (
+            [] if systemd is None else [UnitGuardSubsystem(runtime, self._service_manager, systemd)]
+        )
         self._subsystems: tuple[Subsystem, ...] = (
             AgentPreloader(runtime, self._server),
             lifetimes,
             self._fencing,
             self._config,
             self._services,
-            *([] if systemd is None else [UnitGuardSubsystem(runtime, self._service_manager, systemd)]),
+            *self._guards,
             self._iscsi,
             self._endpoints,
             HangSubsystem(runtime, self._service_manager),
@@ -331,7 +334,10 @@ class Daemon:
             readiness=self._readiness,
             send=self._runtime.send,
             alert_service=self._alert_service,
-            list_attribute_warnings=self._attributes.list_warnings,
+            warning_sources=(
+                self._attributes.list_warnings,
+                *(guards.list_warnings for guards in self._guards),
+            ),
             list_watcher_items=self._self_fencing.list_storage_items,
             addresses=self._addresses,
             stall_detector=self._stall_detector,

@@ -6,7 +6,7 @@ and are changed at once, so that they exist before an agent runs. See standfast.
 
 import asyncio
 import logging
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -28,8 +28,10 @@ from standfast.node.services.all_services import LocalServiceManager
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.managed_units import find_own_unit, list_replaced_units
 from standfast.resources.resource import ResourceNode, iter_subtree
+from standfast.wire.health import Check, WarningFields
 
 REFRESH_S = 300.0  # a package may add a part or a trigger to a unit at any time
+RETRY_S = 10.0
 
 logger = logging.getLogger(__name__)
 
@@ -48,6 +50,8 @@ class UnitGuardSubsystem(Subsystem):
         self._running: dict[ServiceName, set[str]] = {}
         self._marked = {mark: unit_guard.list_marked_units(mark) for mark in Mark}
         self._is_outdated = asyncio.Event()
+        self._failures = 0  # consecutive attempts to install the guards
+        self._failure = ""
         # Red Hat's unit of this name is one server. Debian's starts all servers of the machine.
         self._wrappers = {"postgresql.service"} if Path("/etc/postgresql").is_dir() else set()
 
@@ -60,7 +64,6 @@ class UnitGuardSubsystem(Subsystem):
 
     async def run(self) -> None:
         """Install the guards after each change of the configuration."""
-        failure = ""
         while True:
             self._is_outdated.clear()
             install = partial(
@@ -72,16 +75,22 @@ class UnitGuardSubsystem(Subsystem):
             )
             try:
                 await call_in_thread_with_timeout(install, 2 * START_S_MAX)
-                failure = ""
+                self._failures = 0
                 if self._released and not self._is_outdated.is_set():
                     self._released = set()
                     self.handle_state_change()
             except (OSError, EngineError, RuntimeError) as error:  # RuntimeError: no thread can be started
-                if failure != repr(error):
-                    logger.warning("units.not-guarded", extra={"reason": str(error) or "timed out"})
-                failure = repr(error)
+                self._failures, self._failure = self._failures + 1, str(error) or "timed out"
+                if self._failures == 1:
+                    logger.warning("units.not-guarded", extra={"reason": self._failure})
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._is_outdated.wait(), REFRESH_S)
+                await asyncio.wait_for(self._is_outdated.wait(), RETRY_S if self._failures else REFRESH_S)
+
+    def list_warnings(self) -> Iterator[tuple[Check, WarningFields]]:
+        """Yield a warning while the guards cannot be installed. One failure may be due to an upgrade of systemd."""
+        if self._failures > 1:
+            problem = f"systemd cannot be kept from starting the cluster's units: {self._failure}"
+            yield Check.UNIT_GUARD, WarningFields(problem, "fix that; the daemon keeps trying")
 
     def handle_state_change(self) -> None:
         """Follow the configuration, maintenance mode and freezes."""

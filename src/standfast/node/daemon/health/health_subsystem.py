@@ -3,7 +3,7 @@
 import asyncio
 import re
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
@@ -182,7 +182,7 @@ class HealthSubsystem(Subsystem):
         incidents: IncidentWarnings,
         readiness: ReadinessSubsystem,
         alert_service: AlertServiceWatch,
-        list_attribute_warnings: WarningSource,
+        warning_sources: Sequence[WarningSource],
         addresses: NodeAddressCache,
         stall_detector: StallDetector,
         list_watcher_items: Callable[[], Iterable[StorageItem]],
@@ -204,7 +204,7 @@ class HealthSubsystem(Subsystem):
         self._incidents = incidents
         self._readiness = readiness
         self._alert_service = alert_service
-        self._list_attribute_warnings = list_attribute_warnings
+        self._warning_sources = warning_sources
         self._root = SharedRootWatch(read_mount_table())
         self._disks = DiskHealthMonitor(paths_under(setup.paths.prefix), has_corosync=corosync is not None)
         self._probes = ProbeRunner(
@@ -261,7 +261,8 @@ class HealthSubsystem(Subsystem):
         yield from self._disks.list_warnings(time.monotonic())
         yield from self._probes.list_warnings()
         yield from self._readiness.list_warnings()
-        yield from self._list_attribute_warnings()
+        for list_warnings in self._warning_sources:
+            yield from list_warnings()
         yield from list_storage_warnings(self._storage_items)
         yield from self._incidents.list_warnings()
         yield Check.SHARED_ROOT, self._root.get_warning(read_boottime_ms())
