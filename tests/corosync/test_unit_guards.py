@@ -119,7 +119,7 @@ def test_package_upgrade_succeeds_on_every_node_without_a_failover(
 def test_unit_is_given_back_while_it_is_unmanaged(pair: Pair, begin: str, end: str) -> None:
     owner, standby = pair
     standby.must("standfast", *begin.split())
-    assert can_start(standby)
+    eventually(lambda: can_start(standby), what="the unit starts")
     standby.must("systemctl", "stop", *UNITS)
     standby.must("standfast", *end.split())
     assert not can_start(standby)
@@ -134,6 +134,22 @@ def test_unit_does_not_start_when_the_standby_boots(pair: Pair) -> None:
     await_members(standby, 2)
     assert [standby.unit(unit, "ActiveEnterTimestampMonotonic") for unit in UNITS] == ["0"] * len(UNITS)
     assert list_active(owner, *UNITS) == [*UNITS]
+
+
+@pytest.mark.long
+def test_frozen_unit_does_not_start_late_in_the_boot_of_the_standby(pair: Pair) -> None:
+    owner, standby = pair
+    late = "/etc/systemd/system/billing.service.d/late.conf"
+    standby.write(late, "[Unit]\nAfter=standfastd.service\n")
+    owner.must("standfast", "service", "freeze", "billing")
+    standby.run("systemctl", "poweroff")
+    standby.await_end()
+    standby.power_on()
+    eventually(lambda: standby.unit("multi-user.target", "ActiveState") == "active", what="the boot")
+    assert standby.unit("billing", "ActiveEnterTimestampMonotonic") == "0"
+    await_members(standby, 2)
+    standby.must("sh", "-ec", f"rm {late}; systemctl daemon-reload")
+    owner.must("standfast", "service", "unfreeze", "billing")
 
 
 @pytest.mark.long
@@ -204,3 +220,17 @@ def test_deleted_service_gives_its_units_back(pair: Pair) -> None:
         eventually(lambda machine=machine: not list_active(machine, *UNITS), what="the service stops")
         eventually(lambda machine=machine: machine.unit("billing", "Restart") == "always", what="no guard")
         assert can_start(machine)
+
+
+@pytest.mark.long
+def test_destroyed_cluster_gives_its_units_back() -> None:
+    with two_machines() as (node, _):
+        node.install('<service name="billing"><systemd name="billing" unit="billing"/></service>')
+        for name, text in UNITS.items():
+            node.put(f"/etc/systemd/system/{name}", text)
+        node.power_on()
+        await_guard(node, "billing")
+        eventually(lambda: " started" in node.run("clustat").stdout, what="the service runs")
+        node.must("standfast", "cluster", "destroy", "--without", "vapp2", "--yes")
+        assert node.run("sh", "-c", f"ls {GUARDS}").stdout == ""
+        assert can_start(node)

@@ -64,6 +64,10 @@ class Systemd:
         """Whether the machine is shutting down."""
         return self._run("is-system-running").stdout.strip() == "stopping"
 
+    def await_boot(self) -> None:
+        """Wait until systemd has finished the jobs of the boot."""
+        self._run("is-system-running", "--wait")
+
     def has_job(self, unit: str) -> bool:
         """Whether a start or stop of the unit is queued or in progress."""
         return unit in self._run("list-jobs", "--no-legend", "--full", unit).stdout

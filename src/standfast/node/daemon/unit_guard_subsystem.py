@@ -52,6 +52,8 @@ class UnitGuardSubsystem(Subsystem):
         self._is_outdated = asyncio.Event()
         self._failures = 0  # consecutive attempts to install the guards
         self._failure = ""
+        self._boot: asyncio.Task[None] | None = None  # waits for its end, once a service is unmanaged
+        self._has_booted = False
         # Red Hat's unit of this name is one server. Debian's starts all servers of the machine.
         self._wrappers = {"postgresql.service"} if Path("/etc/postgresql").is_dir() else set()
 
@@ -99,17 +101,28 @@ class UnitGuardSubsystem(Subsystem):
         if self._guarded or self._released or self._marked[Mark.UNMANAGED]:
             participant = self._runtime.get_participant()
             in_maintenance = get_maintenance(participant.session) is not None
-            unmanaged = (
-                units
+            unmanaged = {
+                unit
                 for service, units in self._guarded.items()
                 if in_maintenance or is_service_frozen(participant, service)
-            )
-            self._set_marks(Mark.UNMANAGED, self._released.union(*unmanaged))
+                for unit in units
+            }
+            if unmanaged and not self._has_booted:
+                self._boot = self._boot or self._runtime.tasks.create_task(self._await_boot())
+                unmanaged &= self._marked[Mark.UNMANAGED]
+            self._set_marks(Mark.UNMANAGED, self._released | unmanaged)
 
     async def close(self, _exit_reason: ExitReason) -> None:
         """End the permits of frozen services, because an unfreeze would not find them on a node that has left."""
         if get_maintenance(self._runtime.get_participant().session) is None:
             self._set_marks(Mark.UNMANAGED, set())
+
+    async def _await_boot(self) -> None:
+        """Give unmanaged units back only after the boot, which would start an enabled one that comes late in it."""
+        with suppress(OSError, EngineError, RuntimeError):
+            await call_in_thread_with_timeout(self._systemd.await_boot, START_S_MAX)
+        self._has_booted = True
+        self.handle_state_change()
 
     def _load_config(self) -> None:
         """Find the units to guard. Where a service may not run, the distribution's unit is the node's own server."""
