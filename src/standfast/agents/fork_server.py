@@ -337,11 +337,14 @@ def run() -> None:
     # Freeze the objects that children share, so that the collector does not trigger copy-on-write.
     gc.collect()
     gc.freeze()
+    server = _Server(socket.socket(fileno=0), sys.argv[1:])
     try:
-        _Server(socket.socket(fileno=0), sys.argv[1:]).serve()
+        server.serve()
     except _ProtocolError as error:
         log_line(sys.stderr, f"{error}; restart standfastd so that both run the same version")
         sys.exit(Exit.GENERIC)
+    finally:
+        signal.set_wakeup_fd(-1)  # an agent may exit after the server's sockets have been closed
 
 
 if __name__ == "__main__":
