@@ -38,7 +38,7 @@ def _history(root: Path) -> tuple[int, int]:
             _git(root, "log", "-1", "--format=%ct"),
         )
         is_changed = _git(root, "status", "--porcelain", "--", *PACKAGED)
-    except (OSError, subprocess.SubprocessError):  # no git, or the checkout is somebody else's
+    except OSError, subprocess.SubprocessError:  # no git, or the checkout is somebody else's
         return 0, 0
     return int(commits), max(int(committed_s), _last_change_s(root) if is_changed else 0)
 

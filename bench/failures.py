@@ -65,7 +65,7 @@ def measure_column(
     directory: Path,
     deadline_s: float,
     all_built: threading.Barrier,
-    cells: "multiprocessing.Queue[Cell]",
+    cells: multiprocessing.Queue[Cell],
 ) -> None:
     """Measure cells that share their setup and manager."""
     os.setsid()  # Ctrl-C must reach only the parent, which ends the columns in order

@@ -181,7 +181,9 @@ def compare_with_keepalived(folder: Path) -> None:
     stalls_s = FIRST_SHORT_STALL_S, FIRST_STALL_S[2], FIRST_SHORT_STALL_S
     with ExitStack() as stack, ThreadPoolExecutor(len(programs)) as pool:
         sites = [stack.enter_context(site_of(one, 2, folder)) for one in programs]
-        columns = list(pool.map(dict[str, float], map(measure_virtual_ip, programs, sites, stalls_s)))
+        columns = list(
+            pool.map(dict[str, float], map(measure_virtual_ip, programs, sites, stalls_s, strict=False))
+        )
     print(f"{'':72}" + "".join(f"{one.name:>10}" for one in programs))
     for what in columns[0]:
         print(f"{what:72}" + "".join(_cell(column[what]) for column in columns), flush=True)

@@ -19,7 +19,7 @@ class Usage(Struct, frozen=True, kw_only=True):
     processor_s: float
     memory_mb: float
 
-    def share_since(self, before: "Usage") -> float:
+    def share_since(self, before: Usage) -> float:
         """The part of one processor that they took since then, in percent."""
         return 100 * (self.processor_s - before.processor_s) / (self.at_s - before.at_s)
 

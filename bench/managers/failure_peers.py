@@ -8,6 +8,7 @@ import re
 import sys
 from contextlib import suppress
 from pathlib import Path
+from typing import override
 
 from bench.managers.databases import (
     PatroniDatabase,
@@ -132,7 +133,8 @@ class PatroniPeer(KeepalivedPeer):
     status = f"curl -s http://127.0.0.1:{PatroniDatabase.api_port}/cluster"
     units = "etcd patroni keepalived"
 
-    def install(self, lab: Lab, node: BootedMachine) -> None:  # type: ignore[explicit-override]
+    @override
+    def install(self, lab: Lab, node: BootedMachine) -> None:
         """Also copy Patroni and etcd."""
         super().install(lab, node)
         node.put_folder(f"{_INSTALLATION}/python", install_patroni() / "python")
@@ -150,13 +152,15 @@ class PatroniPeer(KeepalivedPeer):
             unit = _UNIT.format(name=name, installation=_INSTALLATION, command=command)
             node.put(f"/etc/systemd/system/{name}.service", unit)
 
-    def render_config(self, priority: int) -> str:  # type: ignore[explicit-override]
+    @override
+    def render_config(self, priority: int) -> str:
         """Return keepalived.conf."""
         check = _CHECK.format(url=f"http://127.0.0.1:{PatroniDatabase.api_port}/primary")
         timers = "    version 3\n    advert_int 0.1\n"
         return check + _INSTANCE.format(priority=priority, settings=timers + _CHECKED_ADDRESS)
 
-    def create_services(self, lab: Lab) -> None:  # type: ignore[explicit-override]
+    @override
+    def create_services(self, lab: Lab) -> None:
         """Also create the client's table."""
         super().create_services(lab)
         create = (*PSQL.split(), "--command", CREATE_TABLE.replace("table", "table if not exists"))
@@ -164,7 +168,8 @@ class PatroniPeer(KeepalivedPeer):
         for node in lab.nodes:
             node.must("sync", "--file-system", self._setup.data_directory)  # initdb has run with --no-sync
 
-    def is_healthy(self, lab: Lab) -> bool:  # type: ignore[explicit-override]
+    @override
+    def is_healthy(self, lab: Lab) -> bool:
         """Whether both standbys stream, and one of them is synchronous."""
         with suppress(ValueError, KeyError):
             members = json.loads(lab.spare.run(*self.status.split(), "--max-time", "2").stdout)["members"]

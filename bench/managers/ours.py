@@ -4,13 +4,13 @@ import re
 import subprocess
 from collections.abc import Iterator, Sequence
 from datetime import datetime
+from typing import override
 
 from bench.managers.constrained import NODES, SITES, Scene
 from bench.managers.manager import WEB_SCRIPT, Command, Site, cluster_conf, must
 from tests.corosync.mixed_rig import INSTALLED, Releases
 from tests.corosync.storm_lab import ADDRESS, configuration
 from tests.corosync.storm_rig import SERVICE
-from typing_extensions import override
 
 from standfast.lab.cluster import Node
 from standfast.lab.layout import corosync_daemon_command

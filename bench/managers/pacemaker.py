@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import datetime
 from hashlib import md5
 from pathlib import Path
+from typing import override
 
 from bench.managers.constrained import NODES, SITES, Scene
 from bench.managers.manager import (
@@ -23,7 +24,6 @@ from bench.managers.manager import (
     install_packages,
     must,
 )
-from typing_extensions import override
 
 from standfast.lab.cluster import Node
 

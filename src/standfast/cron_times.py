@@ -41,10 +41,10 @@ def read_zone(name: str) -> tzinfo:
     if name:
         try:
             return ZoneInfo(name)
-        except (KeyError, ValueError, OSError):
+        except KeyError, ValueError, OSError:
             raise ValueError(f'timezone "{name}" is not known; see: timedatectl list-timezones') from None
     try:
         with Path("/etc/localtime").open("rb") as file:
             return ZoneInfo.from_file(file)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return UTC  # the C library's default

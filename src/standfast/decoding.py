@@ -4,18 +4,14 @@ Besides its own errors, msgspec raises RecursionError for deep nesting, even in 
 the version of Python. Both become UnreadableError.
 """
 
-from typing import TypeVar
-
 from msgspec import DecodeError, json, msgpack
-
-T = TypeVar("T")
 
 
 class UnreadableError(DecodeError):
     """The input is too long, nested too deeply or not a valid record."""
 
 
-def from_json(data: bytes | str, kind: type[T] | json.Decoder[T], *, bytes_max: int) -> T:
+def from_json[T](data: bytes | str, kind: type[T] | json.Decoder[T], *, bytes_max: int) -> T:
     """Decode one JSON record. `kind` is its class, or a decoder for a union or a frequently used type."""
     text = data.encode(errors="replace") if isinstance(data, str) else data
     if not isinstance(kind, json.Decoder):
@@ -23,7 +19,7 @@ def from_json(data: bytes | str, kind: type[T] | json.Decoder[T], *, bytes_max: 
     return _decode_bounded(text, kind, bytes_max)
 
 
-def from_msgpack(data: bytes | memoryview, decoder: msgpack.Decoder[T], *, bytes_max: int) -> T:
+def from_msgpack[T](data: bytes | memoryview, decoder: msgpack.Decoder[T], *, bytes_max: int) -> T:
     """Decode one MessagePack record."""
     return _decode_bounded(data, decoder, bytes_max)
 
@@ -46,7 +42,7 @@ def strip_terminal_codes(text: str) -> str:
     return re.sub(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|[()][0-B])", "", text)
 
 
-def _decode_bounded(
+def _decode_bounded[T](
     data: bytes | memoryview, decoder: json.Decoder[T] | msgpack.Decoder[T], bytes_max: int
 ) -> T:
     if len(data) > bytes_max:

@@ -36,7 +36,7 @@ def format_bytes(count: int) -> str:
 def align_columns(rows: Sequence[Sequence[str]]) -> list[str]:
     """Return one line for each row, with left-aligned columns and without trailing spaces."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+    return ["  ".join(map(str.ljust, row, widths, strict=False)).rstrip() for row in rows]
 
 
 def format_table(rows: Sequence[Sequence[str]]) -> str:

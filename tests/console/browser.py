@@ -45,7 +45,7 @@ class Browser:
         self._certificate = certificate
         self._context = ssl.create_default_context(cafile=str(certificate))
 
-    def another(self) -> "Browser":
+    def another(self) -> Browser:
         """Return a browser of somebody else, who has not signed in."""
         return Browser(self.address.geturl(), self._certificate)
 

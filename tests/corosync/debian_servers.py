@@ -236,7 +236,7 @@ class Client:
         self._is_over = threading.Event()
         self._thread = threading.Thread(target=self._write)
 
-    def __enter__(self) -> "Client":
+    def __enter__(self) -> Client:
         self._is_over.clear()
         self._thread = threading.Thread(target=self._write)
         self._thread.start()

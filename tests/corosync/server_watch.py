@@ -39,7 +39,7 @@ class ServerWatch:
         self._is_over = threading.Event()
         self._thread = threading.Thread(target=self._watch)
 
-    def __enter__(self) -> "ServerWatch":
+    def __enter__(self) -> ServerWatch:
         self._thread.start()
         return self
 

@@ -40,7 +40,7 @@ class ReplaceableStandfast(RecipeStandfast):
         super().__init__()
         self.releases = releases
 
-    def install(self, lab: Lab, node: BootedMachine) -> None:  # type: ignore[explicit-override]
+    def install(self, lab: Lab, node: BootedMachine) -> None:
         super().install(lab, node)
         python = self.releases.python
         node.shown = (python.parents[2],)

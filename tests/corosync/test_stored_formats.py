@@ -183,7 +183,7 @@ def holds(now: Any, before: Any) -> bool:
     if isinstance(before, dict):
         return all(name in now and holds(now[name], value) for name, value in before.items())
     if isinstance(before, list):
-        return len(now) == len(before) and all(map(holds, now, before))
+        return len(now) == len(before) and all(map(holds, now, before, strict=False))
     return type(now) is type(before) and now == before
 
 

@@ -15,7 +15,6 @@ from functools import partial
 from pathlib import Path
 from subprocess import CompletedProcess
 from threading import Lock
-from typing import TypeVar
 
 import pytest
 from msgspec import json
@@ -37,8 +36,6 @@ from standfast.wire.control.fencing import FenceRecord, FenceReport, GetFencing
 from standfast.wire.control.protocol import Answer, Call, GetStatus, Status
 
 WAIT_S_MAX = 300.0  # longest time that anything may take on a loaded machine
-
-T = TypeVar("T")
 
 
 class ClientSite:
@@ -115,7 +112,7 @@ class Grid:
         plugs.power = dict.fromkeys(nodes, "on")
         return plugs
 
-    def add(self, device: AbstractContextManager[T]) -> T:
+    def add[T](self, device: AbstractContextManager[T]) -> T:
         """Let a device be there as long as the cluster."""
         return self._until.enter_context(device)
 

@@ -8,9 +8,9 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import override
 
 from tests.fencing.sites import Device, Site, device
-from typing_extensions import override
 
 from standfast.agents.fence.fence_power import Power
 from standfast.agents.fence_lab import LabPower

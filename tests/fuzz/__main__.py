@@ -89,7 +89,7 @@ def _is_sound(reader: Reader, number: int, alarm: Alarm) -> bool:
     """Run one round; what is found is printed with the command that finds it again."""
     try:
         run_trial(reader, number, INPUTS, before_each=alarm.set)
-    except (Exception, EndlessError):  # noqa: BLE001 - whatever a reader lets through is what is looked for
+    except Exception, EndlessError:  # noqa: BLE001 - whatever a reader lets through is what is looked for
         words = "".join(traceback.format_exc()).splitlines()
         shown = "\n".join(line if len(line) <= 400 else f"{line[:400]}…" for line in words[-25:])
         again = f"./run fuzz --seed {number} --reader '{reader.name}'"

@@ -37,7 +37,7 @@ class _Handler(BaseHTTPRequestHandler):
             assert "Proxy-Authorization" not in self.headers
             self.server.shown.append(getattr(self, f"_show_{service}")(body))
             status = 200
-        except (AssertionError, KeyError):
+        except AssertionError, KeyError:
             status = 401 if service == "basic" else 400
         self.send_response(202 if service == "teams" else status)  # a workflow fails only afterwards
         self.end_headers()

@@ -12,7 +12,6 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 from tests.contract.agents.postgresql_copies import BINDIR
 from tests.corosync.storm_lab import need_corosync
@@ -38,7 +37,6 @@ CONFIG = """<cluster name="db" config_version="1"><totem token="3000"/><clustern
 <clusternode name="vapp1" nodeid="1"/><clusternode name="vapp2" nodeid="2"/><clusternode name="vapp3" nodeid="3"/>
 </clusternodes><rm/></cluster>
 """
-T = TypeVar("T")
 
 
 class UnfencedLab(OcfCluster):
@@ -55,7 +53,7 @@ class UnfencedLab(OcfCluster):
     def log(self, text: str) -> None:
         print(time.strftime("%T"), text, flush=True)
 
-    def wait_for(self, check: Callable[[], T], what: str) -> T:
+    def wait_for[T](self, check: Callable[[], T], what: str) -> T:
         try:
             return eventually(check, what=what, within_s=WAIT_S_MAX)
         except AssertionError as error:

@@ -17,7 +17,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, suppre
 from enum import IntEnum
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple, Protocol
+from typing import NamedTuple, Protocol, override
 
 from tests.corosync.booted import WAIT_S_MAX, BootedMachine, _switch
 from tests.scorecard.failure_setups import REMOTE_SERVER, Setup, Storage
@@ -101,7 +101,8 @@ class FailureLab(Lab):
     def client(self) -> Client:
         return self.clients[self.setup.workload]
 
-    def attach_hardware(self, stack: ExitStack) -> None:  # type: ignore[explicit-override]
+    @override
+    def attach_hardware(self, stack: ExitStack) -> None:
         if self.setup.has_uplink:
             provider = self._switches[Link.UPLINK] = stack.enter_context(_switch())
             _run_in_network(provider, _PROVIDER)
@@ -127,7 +128,8 @@ class FailureLab(Lab):
     def _find_device_number(self, node: BootedMachine) -> int:
         return Path(self.disks[node].devices[node.name]).stat().st_rdev
 
-    def boot(self, node: BootedMachine) -> None:  # type: ignore[explicit-override]
+    @override
+    def boot(self, node: BootedMachine) -> None:
         self.power_on(node)
         eventually(lambda: node.unit("basic.target", "ActiveState") == "active", what="the boot")
 
@@ -220,7 +222,8 @@ class FailureLab(Lab):
             self.fenced.append(node.name)
         self.power_off(node)
 
-    def switch_power(self, action: str, name: str) -> str:  # type: ignore[explicit-override]
+    @override
+    def switch_power(self, action: str, name: str) -> str:
         if action == "list":
             return super().switch_power(action, name)
         node = self.get_node(name)

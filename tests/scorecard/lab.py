@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from enum import IntEnum
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from tests.contract.agents.power_socket import power_socket
 from tests.corosync.booted import MEMORY, PREFIX, BootedMachine, some_machines
@@ -29,8 +29,6 @@ ip address add {WEBHOOK[0]}/24 dev net0
 ip link add net1 address 02:77:00:00:00:02 up type bridge
 ip address add 10.1.4.254/24 dev net1
 """
-
-T = TypeVar("T")
 
 
 class Fault(IntEnum):
@@ -55,16 +53,16 @@ class Manager(Protocol):
     status: str
     cleanup: str
 
-    def install(self, lab: "Lab", node: BootedMachine) -> None:
+    def install(self, lab: Lab, node: BootedMachine) -> None:
         """Write the files of a machine before its first boot."""
 
-    def create_services(self, lab: "Lab") -> None:
+    def create_services(self, lab: Lab) -> None:
         """Form the cluster, and give it the prepared workloads."""
 
-    def forget_failures(self, lab: "Lab") -> None:
+    def forget_failures(self, lab: Lab) -> None:
         """Reset what would make the cluster treat the next event as a repetition."""
 
-    def is_healthy(self, lab: "Lab") -> bool:
+    def is_healthy(self, lab: Lab) -> bool:
         """Whether all nodes are members, and every service runs and could fail over."""
 
     def list_failed(self, node: BootedMachine) -> str:
@@ -203,7 +201,7 @@ class Lab:
         return "\n".join((*map(repr, self.alerts), *logs))
 
 
-def run_in_parallel(function: Callable[[T], object], values: Iterable[T]) -> None:
+def run_in_parallel[T](function: Callable[[T], object], values: Iterable[T]) -> None:
     with ThreadPoolExecutor(16) as pool:
         list(pool.map(function, values))
 

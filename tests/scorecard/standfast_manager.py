@@ -6,6 +6,7 @@ import re
 import shlex
 import subprocess
 import sys
+from typing import override
 
 from tests.corosync.booted import ROOT, BootedMachine
 from tests.manual.rules import check_command
@@ -104,17 +105,21 @@ class RecipeStandfast(Standfast):
     daemon = "standfastd"
     status = "sh -c 'standfast status --summary; standfast replica status'"
 
-    def install(self, lab: Lab, node: BootedMachine) -> None:  # type: ignore[explicit-override]
+    @override
+    def install(self, lab: Lab, node: BootedMachine) -> None:
         _install_without_device(lab, node)
 
-    def add_fencing(self, lab: Lab) -> None:  # type: ignore[explicit-override]
+    @override
+    def add_fencing(self, lab: Lab) -> None:
         """Do nothing: a setup that needs fencing has it in its recipe."""
 
-    def forget_failures(self, lab: Lab) -> None:  # type: ignore[explicit-override]
+    @override
+    def forget_failures(self, lab: Lab) -> None:
         """Also return the service to its preferred node, or the failback would fall into a later failure."""
         lab.run_script(lab.spare, f"{self.cleanup}\nstandfast service move --preferred --yes --wait")
 
-    def is_healthy(self, lab: Lab) -> bool:  # type: ignore[explicit-override]
+    @override
+    def is_healthy(self, lab: Lab) -> bool:
         """Also require that every secondary has caught up, so that each failure meets the same cluster."""
         status = _read_status(lab.spare)
         copies = [copy for replica in (status.replicas if status else ()) for copy in replica.copies]

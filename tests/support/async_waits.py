@@ -8,7 +8,6 @@ import ctypes
 import os
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 from standfast.linux.kernel_calls import open_pidfd
 from standfast.node.directory_events import open_directory_events
@@ -16,10 +15,8 @@ from standfast.node.directory_events import open_directory_events
 _WRITTEN = 0x2 | 0x80  # IN_MODIFY, IN_MOVED_TO
 _READ_BYTES = 65536
 
-T = TypeVar("T")
 
-
-async def found_in(folder: Path, look: Callable[[], T]) -> T:
+async def found_in[T](folder: Path, look: Callable[[], T]) -> T:
     """Return the first true value of `look`, which looks at the folder's files again whenever one was written."""
     notices = open_directory_events()
     try:

@@ -2,21 +2,18 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 WAIT_S_MAX = 90.0  # longest time that anything may take on a loaded machine
 _PAUSE_S_MIN = 0.02
 _PAUSE_S_MAX = 1.0
 _CHEAP_PAUSE_S_MAX = 0.2
 
-T = TypeVar("T")
-
 
 class WaitTimeoutError(AssertionError):
     """A condition did not occur in time. Unlike a wrong result, this allows one repetition of the test."""
 
 
-def eventually(look: Callable[[], T | None], *, what: str = "it", within_s: float = WAIT_S_MAX) -> T:
+def eventually[T](look: Callable[[], T | None], *, what: str = "it", within_s: float = WAIT_S_MAX) -> T:
     """Return the first true value of `look`; fails when there is none in time.
 
     The awaited processes need the processors too, so the pauses grow with the wait and with the cost of a look.

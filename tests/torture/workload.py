@@ -52,7 +52,7 @@ class Variant(NamedTuple):
     serial: int = 0  # rises by one from each seed to the next with the same combination and size
 
     @classmethod
-    def from_seed(cls, seed: int, *modes: str) -> "Variant":
+    def from_seed(cls, seed: int, *modes: str) -> Variant:
         """`modes` are names of options. Consecutive seeds run each of their combinations on two nodes and on three.
 
         Leases need a majority, so their clusters have three nodes, or sometimes five.

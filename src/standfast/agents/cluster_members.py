@@ -63,5 +63,5 @@ def read_members(env: Mapping[str, str]) -> Members:
     try:
         told = run_program(("clustat", "-f", "--json"), package="standfast", environment=place).stdout
         return from_json(told, Members, bytes_max=REPORT_BYTES_MAX)
-    except (OperationError, UnreadableError):
+    except OperationError, UnreadableError:
         return Members()

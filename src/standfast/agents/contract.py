@@ -18,7 +18,7 @@ from collections.abc import Callable, Mapping
 from enum import IntEnum
 from functools import partial
 from pathlib import Path
-from typing import NoReturn, TextIO, TypeVar
+from typing import NoReturn, TextIO
 
 from standfast.linux.file_replacement import replace_file, sync_directory
 from standfast.linux.waiting import retry
@@ -51,7 +51,6 @@ _KILL_DELAY_S = 2.0  # how long after its deadline the daemon may kill an agent
 # The monitors of `hook` and `pointer` would repeat a failed command, and so hold up the start.
 _WITHOUT_START_MONITOR = frozenset(("hook", "pointer", "script", "lvs"))
 _KEY = "OCF_RESKEY_"
-_Result = TypeVar("_Result")
 
 
 class Exit(IntEnum):
@@ -358,9 +357,9 @@ def get_hang_timeout_s(env: Mapping[str, str], default_s: float = HANG_S) -> flo
     return get_probe_timeout_s(env) if is_exact else min(default_s, get_probe_timeout_s(env))
 
 
-def try_briefly(call: Callable[[], _Result], limit_s: float) -> _Result | None:
+def try_briefly[Result](call: Callable[[], Result], limit_s: float) -> Result | None:
     """Return the result of a call that may hang on a failed disk, or None if it fails or exceeds `limit_s`."""
-    results: list[_Result] = []
+    results: list[Result] = []
 
     def store_result() -> None:
         with contextlib.suppress(OSError, OperationError):
@@ -373,7 +372,7 @@ def try_briefly(call: Callable[[], _Result], limit_s: float) -> _Result | None:
     return results[0] if results else None
 
 
-def retry_generic_errors(call: Callable[[], _Result], limit_s: float, pause_s: float) -> _Result:
+def retry_generic_errors[Result](call: Callable[[], Result], limit_s: float, pause_s: float) -> Result:
     """Repeat a call while it fails with Exit.GENERIC. After `limit_s`, raise its last OperationError."""
     return retry(
         call,

@@ -89,7 +89,7 @@ def _read_log_file(resource: str, path: Path, user: str = "") -> ResourceLog:
                 return log
             start = file.seek(max(0, status.st_size - TAIL_BYTES_MAX))
             lines = file.read(TAIL_BYTES_MAX).decode(errors="replace").splitlines()
-    except (FileNotFoundError, KeyError):
+    except FileNotFoundError, KeyError:
         return log
     except OSError as error:
         return replace(log, error=str(error.strerror))

@@ -21,7 +21,7 @@ def read_delivery_failures(state_dir: str) -> tuple[WarningFields, ...]:
             failures = from_json(os.read(descriptor, BYTES_MAX + 1), dict[str, str], bytes_max=BYTES_MAX)
         finally:
             os.close(descriptor)
-    except (OSError, UnreadableError):
+    except OSError, UnreadableError:
         return ()
     return tuple(
         WarningFields(

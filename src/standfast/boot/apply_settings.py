@@ -86,7 +86,7 @@ def _read_installed_digests(paths: BootPaths) -> dict[str, str]:
     """Return the digests of the files that we have put in place."""
     try:
         return read_typed_json(_get_digest_record_path(paths), dict[str, str])
-    except (FileNotFoundError, UnreadableError):
+    except FileNotFoundError, UnreadableError:
         return {}
 
 

@@ -20,7 +20,7 @@ def read_decisions(paths: BootPaths) -> BootDecisions:
     """Return the saved decisions. A damaged file counts as empty, so that nodes can still boot. Raises OSError."""
     try:
         return decode_boot_decisions(read_file(Path(paths.decisions)))
-    except (FileNotFoundError, UnreadableError):
+    except FileNotFoundError, UnreadableError:
         return BootDecisions()
 
 

@@ -262,7 +262,7 @@ def _stop_detached(file: Path) -> None:
 def _is_running(file: Path) -> bool:
     try:
         pid, started = file.read_text().split()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return read_start_time(int(pid)) == started
 

@@ -56,7 +56,7 @@ def read_boots(paths: BootPaths, node: str) -> tuple[BootProgress, ...]:
     """Return the last boots of a node, the newest last. Raises OSError."""
     try:
         return read_typed_json(_get_boot_history_path(paths, node), tuple[BootProgress, ...])
-    except (FileNotFoundError, UnreadableError):
+    except FileNotFoundError, UnreadableError:
         return ()
 
 

@@ -184,7 +184,7 @@ def list_locks(args: Invocation) -> int:
         mode, state = "shared" if lock.shared else "exclusive", "held" if lock.token else "waiting"
         rows.append((lock.name, mode, state, lock.node, str(lock.pid), str(lock.token or "")))
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+    lines = ["  ".join(map(str.ljust, row, widths, strict=False)).rstrip() for row in rows]
     args.print_line("\n".join(lines) if answer.locks else "No locks are held or requested.")
     if answer.blocked:
         args.print_line(f"No lock can be granted: {answer.blocked}.")

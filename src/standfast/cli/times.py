@@ -153,5 +153,5 @@ def _list_matching_timestamps(wall: _LocalTime) -> list[int]:
 def _make_timestamp(wall: _LocalTime, is_dst: int) -> int:
     try:
         return int(time.mktime((*wall, 0, 0, is_dst)))
-    except (OverflowError, ValueError):
+    except OverflowError, ValueError:
         return 0

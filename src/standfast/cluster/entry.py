@@ -106,7 +106,7 @@ class Snapshot(Struct, frozen=True, tag=True, kw_only=True):
 
     view_id: int
     as_of: int
-    joiners: tuple["Joiner", ...]
+    joiners: tuple[Joiner, ...]
     synced: tuple[NodeId, ...]
     state: ClusterState
     now_ms: int

@@ -409,7 +409,9 @@ def remove_departed_node(
     state = replace(state, services=tuple(forget_departed_node(s, nodeid) for s in state.services))
     services = tuple(transitions.mark_gone_from_node(s, nodeid, reason, state.wall_s) for s in state.services)
     if state.protocol >= protocol_versions.EXCLUSION_SINCE:
-        services = tuple(map(transitions.update_state_dependent_fields, state.services, services))
+        services = tuple(
+            map(transitions.update_state_dependent_fields, state.services, services, strict=False)
+        )
     state = reset_transient_attributes(state, nodeid)
     state = replace(_remove_member(state, nodeid), fence=domain, services=services)
     if how != "left" or not state.members:  # otherwise the coordinator proposes it: the node may be rejoining

@@ -5,10 +5,8 @@ def drain_node(args: Invocation) -> int:
     ...  # reads args.node and args.plan
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, TextIO, TypeVar
+from typing import Any, TextIO
 
 from standfast.command_line.table import (
     MAIN_PROGRAM,
@@ -16,8 +14,6 @@ from standfast.command_line.table import (
     get_module_name,
     get_recommended_name,
 )
-
-Handler = TypeVar("Handler", bound=Callable[..., int])
 
 _DECLARED: dict[str, Command] = {}
 
@@ -114,7 +110,7 @@ class Command:
         self.handler: Callable[..., int] | None = None
         _DECLARED[self.name] = self
 
-    def __call__(self, handler: Handler) -> Handler:
+    def __call__[Handler: Callable[..., int]](self, handler: Handler) -> Handler:
         """Register `handler`, which takes an Invocation and returns the exit status."""
         self.handler = handler
         return handler

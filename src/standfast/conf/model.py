@@ -95,7 +95,7 @@ class ResourceElement(Struct, frozen=True, kw_only=True, gc=False):
 
     type: str
     attributes: Arguments = ()
-    children: tuple["ResourceElement", ...] = ()
+    children: tuple[ResourceElement, ...] = ()
     actions: tuple[Arguments, ...] = ()  # its <action> children
     line: int = 0
 

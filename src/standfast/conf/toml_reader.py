@@ -4,15 +4,12 @@ import codecs
 import re
 import tomllib
 from enum import Enum
-from typing import TypeVar
 
 from msgspec import ValidationError, convert, inspect
 
 from standfast.conf.checks.findings import SourcePosition
 from standfast.conf.syntax.typographic_characters import find_typographic_character
 from standfast.decoding import collapse_to_line
-
-T = TypeVar("T")
 
 _MESSAGES = {  # msgspec's wording, and ours
     "Object missing required field": "missing setting",
@@ -42,7 +39,7 @@ def decode_file_text(data: bytes) -> str:
         raise TomlError(f"line {line}: invalid UTF-8; save the file as UTF-8") from failure
 
 
-def parse_toml(text: str, kind: type[T]) -> T:
+def parse_toml[T](text: str, kind: type[T]) -> T:
     """Return the settings in `text` as a `kind`. Raises TomlError."""
     text = text.removeprefix("\ufeff")
     try:
@@ -61,7 +58,7 @@ def parse_toml(text: str, kind: type[T]) -> T:
     return convert_table_to_struct(tables, kind)
 
 
-def convert_table_to_struct(table: object, kind: type[T]) -> T:
+def convert_table_to_struct[T](table: object, kind: type[T]) -> T:
     """Return a parsed TOML table as a `kind`. Raises TomlError."""
     try:
         return convert(table, kind)

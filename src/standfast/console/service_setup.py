@@ -129,7 +129,7 @@ def refuse_unused_directory(directory: DataDirectory, default: DataDirectory) ->
         return
     try:
         send_request(default, PairingRequest())
-    except (OSError, UnreadableError):
+    except OSError, UnreadableError:
         return
     if not directory.lock.exists():  # both may be one directory, whose console has just started
         raise RefusedError(

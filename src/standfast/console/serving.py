@@ -9,7 +9,7 @@ from importlib.metadata import version
 from ipaddress import IPv4Network, IPv6Network
 from pathlib import Path
 from time import time_ns
-from typing import Any, TextIO, cast
+from typing import Any, TextIO, cast, override
 from urllib.parse import urlsplit
 
 import uvicorn
@@ -149,7 +149,8 @@ def _list_proxy_networks(networks: tuple[IPv4Network | IPv6Network, ...]) -> lis
 class _HttpProtocol(H11Protocol):
     """Disconnects event streams at shutdown. Uvicorn would wait for them, and then log a traceback for each."""
 
-    def shutdown(self) -> None:  # type: ignore[explicit-override]
+    @override
+    def shutdown(self) -> None:
         cycle = cast("RequestResponseCycle | None", self.cycle)  # None before the first request
         if cycle is not None and cycle.response_started and not cycle.response_complete:
             self.transport.abort()

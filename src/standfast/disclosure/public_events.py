@@ -3,8 +3,6 @@
 Events are stored in full and reduced when they are read, so this also applies to the lines of earlier releases.
 """
 
-from typing import TypeVar
-
 from msgspec.structs import replace
 
 from standfast.command_line.table import MAIN_PROGRAM, is_subcommand
@@ -44,8 +42,6 @@ _PUBLIC_MARKERS = frozenset({*ledger.ORDERLY_EXITS, ledger.INTERNAL_ERROR, ledge
 _SERVICE_COMMANDS = frozenset({"service", "resource", "replica"})  # their first argument names a service
 _OMITTED = "…"
 
-_LineT = TypeVar("_LineT", HistoryLine, ClusterEvent)
-
 
 def make_event_public(line: LedgerLine) -> LedgerLine:
     """Return the public form of an event log line. That of a public line is the line itself."""
@@ -69,7 +65,7 @@ def make_event_public(line: LedgerLine) -> LedgerLine:
     return replace(public, reason=encode_reason(make_reason_public(decode_reason(line.reason))))
 
 
-def make_history_line_public(line: _LineT) -> _LineT:
+def make_history_line_public[LineT: (HistoryLine, ClusterEvent)](line: LineT) -> LineT:
     """Return the public form of an event that has only a text."""
     if line.event in _EVENTS_WITH_PUBLIC_TEXT or line.text in _PUBLIC_MARKERS:
         return line

@@ -7,7 +7,7 @@ files are public, and so are node attributes, numbers, flags and enumerations.
 
 from collections.abc import Mapping
 from enum import Enum
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -102,10 +102,8 @@ _DECLARATIONS: Mapping[type[Struct], str] = {
 }
 PUBLIC_FIELDS = {kind: frozenset(names.split()) for kind, names in _DECLARATIONS.items()}
 
-_RecordT = TypeVar("_RecordT", bound=Struct)
 
-
-def withhold_private_fields(record: _RecordT) -> _RecordT:
+def withhold_private_fields[RecordT: Struct](record: RecordT) -> RecordT:
     """Return a record with WITHHELD in place of each private text, at any depth. An empty text stays empty."""
     public = PUBLIC_FIELDS.get(type(record), frozenset())
     changes = {

@@ -5,7 +5,6 @@ Standfast's own words, and writes the others again from public fields.
 """
 
 from collections.abc import Iterable
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -66,8 +65,6 @@ _KINDS_WITH_PRIVATE_CAUSE = frozenset(
     }
 )
 """The problems whose `state`, `risk` and `advice` are public. `public_cause` replaces their `cause`."""
-
-_RowT = TypeVar("_RowT", ServiceStatus, CloneStatus)
 
 
 def make_status_public(status: Status) -> Status:
@@ -138,7 +135,7 @@ def _make_node_public(node: NodeStatus, health: Iterable[HealthWarning]) -> Node
     return replace(public, fencing=node.fencing, note=f"{node.name} is not fenced: {node.fencing.cause}")
 
 
-def _make_row_public(row: _RowT) -> _RowT:
+def _make_row_public[RowT: (ServiceStatus, CloneStatus)](row: RowT) -> RowT:
     """Return the public form of a row, which the public text of its cause explains."""
     public = withhold_private_fields(row)
     if row.resources:

@@ -46,7 +46,7 @@ class Inbox:
             self._failure = failure
             self._wake()
 
-    def __aiter__(self) -> "Inbox":
+    def __aiter__(self) -> Inbox:
         """Return itself."""
         return self
 

@@ -32,7 +32,7 @@ class ProbePlan(Struct, frozen=True, kw_only=True):
     response_ms: int = 0
     obstacle: str = ""
     remedy: str = ""
-    alternatives: tuple["ProbePlan", ...] = ()
+    alternatives: tuple[ProbePlan, ...] = ()
 
 
 def plan_power_probe(node: ClusterNode, paths: Iterable[FencePath]) -> ProbePlan:

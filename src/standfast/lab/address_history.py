@@ -5,6 +5,7 @@ import time
 from abc import ABC, abstractmethod
 from ipaddress import ip_address
 from pathlib import Path
+from typing import override
 
 from standfast.lab import netlink
 from standfast.lab.client_protocol import AddressEvent, AddressEventKind
@@ -83,11 +84,13 @@ class NetlinkAddressWatch(AddressWatch):
         self._events = netlink.open_address_events()
         loop.add_reader(self._events, self._read)
 
-    def follow(self, node: str, number: int, directory: Path) -> None:  # type: ignore[explicit-override]  # noqa: ARG002
+    @override
+    def follow(self, node: str, number: int, directory: Path) -> None:
         """Start watching the network namespace with this ID."""
         self._nodes[number] = node
 
-    def _read(self) -> None:  # type: ignore[explicit-override]
+    @override
+    def _read(self) -> None:
         try:
             notices = netlink.read_address_events(self._events)
         except netlink.EventsLostError:
@@ -108,11 +111,13 @@ class AddressFileWatch(AddressWatch):
         self._events = directory_events.open_directory_events()
         loop.add_reader(self._events, self._read)
 
-    def follow(self, node: str, number: int, directory: Path) -> None:  # type: ignore[explicit-override]  # noqa: ARG002
+    @override
+    def follow(self, node: str, number: int, directory: Path) -> None:
         """Start watching a node's directory of address claims."""
         self._nodes[directory_events.watch_directory(self._events, directory)] = node
 
-    def _read(self) -> None:  # type: ignore[explicit-override]
+    @override
+    def _read(self) -> None:
         for notice in directory_events.read_directory_events(self._events):
             if notice.watch in self._nodes:
                 change = AddressEventKind.ADDED if notice.added else AddressEventKind.REMOVED

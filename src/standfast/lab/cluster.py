@@ -145,7 +145,7 @@ def _read_cluster_conf(path: Path) -> tuple[str, tuple[tuple[str, NodeId], ...]]
 class Node:
     """A machine of a running lab: a cluster node, or the client machine `core`."""
 
-    def __init__(self, lab: "Lab", name: str) -> None:
+    def __init__(self, lab: Lab, name: str) -> None:
         self._lab = lab
         self.name = name
 
@@ -384,5 +384,5 @@ def read_status(lab: Lab, name: str, timeout_s: float) -> Status | None:
     try:
         output = lab.node(name).run(("clustat", "--json"), timeout_s=timeout_s).stdout
         return from_json(output.encode(), Status, bytes_max=_STATUS_BYTES_MAX)
-    except (subprocess.TimeoutExpired, UnreadableError):
+    except subprocess.TimeoutExpired, UnreadableError:
         return None

@@ -69,7 +69,7 @@ def start_console(lab: Lab) -> str:
     return login.stdout.strip()
 
 
-def _pair_nodes(lab: Lab, client: "_Client") -> None:
+def _pair_nodes(lab: Lab, client: _Client) -> None:
     layout = lab.layout()
     for machine in layout.machines:
         code = fetch_pairing_code(lab.node(machine.name))

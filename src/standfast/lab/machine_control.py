@@ -10,7 +10,7 @@ import sys
 import uuid
 from collections.abc import Callable, Coroutine, Iterator
 from pathlib import Path
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -39,7 +39,6 @@ from standfast.linux.process_table import list_process_tree
 BOOT_S_MAX = 20.0  # boot timeout
 DEATH_S_MAX = 10.0  # timeout for all processes to exit after SIGKILL
 OPERATE_S_MAX = 40.0  # timeout for starting or stopping the daemon
-_T = TypeVar("_T")
 _UNPLUG_AFTER_S = 0.05  # removing an interface is slow, so reply to the power-off first
 _PID_BYTES = 4
 CONNECTION = 3  # the descriptor of init's connection to the supervisor
@@ -303,7 +302,7 @@ class MachineController:
             network.remove_switch_port(self.machine)
 
 
-def _resolve_future(future: asyncio.Future[_T] | None, result: _T) -> None:
+def _resolve_future[T](future: asyncio.Future[T] | None, result: T) -> None:
     if future is not None and not future.done():
         future.set_result(result)
 

@@ -55,7 +55,7 @@ class PowerController:
                 if not _is_disconnected(writer.get_extra_info("socket")):
                     writer.write(f"{await self._handle_request(line.split())}\n".encode())
             await writer.drain()
-        except (TimeoutError, ConnectionError, ValueError):
+        except TimeoutError, ConnectionError, ValueError:
             return
         finally:
             writer.close()

@@ -148,7 +148,7 @@ def main(argv: Sequence[str], out: BinaryIO, stop: int) -> int:
         Prober(options.address, options.port, timeout_ms=options.timeout_ms, out=out).run(
             every_ms=options.every_ms, stop=stop
         )
-    except (BrokenPipeError, KeyboardInterrupt):
+    except BrokenPipeError, KeyboardInterrupt:
         return 1
     return 0
 

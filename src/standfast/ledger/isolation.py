@@ -4,7 +4,6 @@ Such a node receives no events from the others, so its event log ends with state
 """
 
 from collections.abc import Iterable, Iterator
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -19,10 +18,8 @@ NO_QUORUM = "no quorum"
 NO_DAEMON = "the daemon of this node does not answer"
 ISOLATION_REASONS = frozenset({NO_QUORUM, NO_DAEMON})
 
-_Report = TypeVar("_Report", bound=Report)
 
-
-def mark_unknown_without_quorum(report: _Report, rows: Iterable[TimelineRow], status: Status) -> _Report:
+def mark_unknown_without_quorum[R: Report](report: R, rows: Iterable[TimelineRow], status: Status) -> R:
     """Mark all services, and the nodes that are unreachable, as unknown since the node of `status` lost quorum."""
     node = next((node.name for node in status.nodes if node.local), "")
     since_ms = None if status.quorate else _find_isolation_start(report, node)
@@ -32,7 +29,7 @@ def mark_unknown_without_quorum(report: _Report, rows: Iterable[TimelineRow], st
     return mark_unknown(report, (row.name for row in rows if row.name not in online), since_ms, NO_QUORUM)
 
 
-def mark_unknown(report: _Report, names: Iterable[str], since_ms: int, why: str) -> _Report:
+def mark_unknown[R: Report](report: R, names: Iterable[str], since_ms: int, why: str) -> R:
     """Mark the report's services, and the services and nodes in `names`, as unknown from `since_ms` on.
 
     An outage that this node has seen begin later is kept, but its end is unknown.

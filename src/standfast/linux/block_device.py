@@ -119,7 +119,7 @@ def inspect_device(path: str) -> BlockDevice:
     """Describe the block device at `path`. Raises DiskError."""
     try:
         status = Path(path).stat()
-    except (FileNotFoundError, NotADirectoryError, ValueError):
+    except FileNotFoundError, NotADirectoryError, ValueError:
         raise DiskError(
             f"disk {path} does not exist", remedy="list this node's disks with: lsblk", code="disk-missing"
         ) from None

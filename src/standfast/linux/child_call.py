@@ -2,14 +2,12 @@
 
 import os
 from collections.abc import Callable
-from typing import TypeVar, cast
+from typing import cast
 
 from standfast.errors import StandfastError
 
-T = TypeVar("T")
 
-
-def call_in_child(function: Callable[[], T]) -> T:
+def call_in_child[T](function: Callable[[], T]) -> T:
     """Return the function's result, without waiting for threads that it leaves behind. Raises StandfastError if it fails.
 
     The child inherits no open file, so it keeps no pipeline waiting. It is not reaped: use this in short-lived programs.
@@ -34,7 +32,7 @@ def call_in_child(function: Callable[[], T]) -> T:
     with os.fdopen(readable, "rb") as pipe:
         try:
             result, code, text = pickle.load(pipe)  # noqa: S301 - written by the child above
-        except (EOFError, pickle.UnpicklingError):
+        except EOFError, pickle.UnpicklingError:
             raise StandfastError(
                 "the process for disk I/O exited unexpectedly; see: dmesg", code="disk-unreadable"
             ) from None

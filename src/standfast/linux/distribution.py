@@ -76,7 +76,7 @@ def read_distribution() -> Distribution:
     """Return this machine's distribution, according to /etc/os-release."""
     try:
         return identify_distribution(platform.freedesktop_os_release())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return Distribution("")
 
 

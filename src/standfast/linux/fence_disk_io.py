@@ -9,10 +9,10 @@ from queue import Empty, SimpleQueue
 from standfast.linux.block_device import DirectDisk, DiskError
 from standfast.linux.process_table import list_other_pids, read_proc_file
 from standfast.wire.fence_disk_format import SECTORS, DiskContentError
-from standfast.wire.fence_mailbox import IO_MS_MAX, DiskProcedure, Read, T
+from standfast.wire.fence_mailbox import IO_MS_MAX, DiskProcedure, Read
 
 
-def run_procedure(path: str, procedure: DiskProcedure[T], *, must_be_writable: bool = True) -> T | str:
+def run_procedure[T](path: str, procedure: DiskProcedure[T], *, must_be_writable: bool = True) -> T | str:
     """Return the procedure's result, or a clause that explains its failure. Blocks while the disk hangs.
 
     The disk is opened each time, because its path may lead to another device after a reconnect. It is opened for writing
@@ -47,7 +47,7 @@ def run_procedure(path: str, procedure: DiskProcedure[T], *, must_be_writable: b
         return str(failure)
 
 
-def run_procedures(
+def run_procedures[T](
     procedures: Mapping[str, DiskProcedure[T]], *, must_be_writable: bool = True
 ) -> Iterator[tuple[str, T | str]]:
     """Run one procedure per path concurrently, and yield each path with its result as it finishes or times out."""

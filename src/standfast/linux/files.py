@@ -9,7 +9,6 @@ import os
 import stat
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 from standfast.decoding import from_json
 from standfast.linux.file_replacement import (
@@ -28,8 +27,6 @@ _RENAME_EXCHANGE = 2
 _NO_EXCHANGE = frozenset({errno.ENOENT, errno.EINVAL, errno.ENOSYS})
 FILE_BYTES_MAX = 16 * 1024 * 1024  # default read limit, well above the size of Standfast's files
 _PIECE_BYTES = 16 * 1024
-
-T = TypeVar("T")
 
 
 def read_file(path: Path, bytes_max: int = FILE_BYTES_MAX) -> bytes:
@@ -58,7 +55,7 @@ def read_file_tail(path: Path, bytes_max: int) -> bytes:
         return os.pread(file.fileno(), bytes_max, max(0, length - bytes_max))
 
 
-def read_typed_json(path: Path, kind: type[T], bytes_max: int = FILE_BYTES_MAX) -> T:
+def read_typed_json[T](path: Path, kind: type[T], bytes_max: int = FILE_BYTES_MAX) -> T:
     """Decode a JSON file as `kind`. Raises OSError, or UnreadableError if its content or checksum is invalid."""
     data = read_file(path, bytes_max)
     verify_checksum(data)

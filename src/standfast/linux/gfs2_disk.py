@@ -45,7 +45,7 @@ def count_journals(read: Callable[[int, int], bytes]) -> int:
             return 0
         index = _find_entry(read(master * block_size, block_size), b"jindex")
         magic, kind, entries = _INODE.unpack(read(index * block_size, _INODE.size))
-    except (struct.error, OverflowError):
+    except struct.error, OverflowError:
         return 0
     return max(0, int(entries) - 2) if (magic, kind) == (_MAGIC, _INODE_TYPE) else 0  # without . and ..
 
@@ -67,7 +67,7 @@ def _report_journals(device: str) -> None:
         try:
             with DirectDisk(device) as disk:
                 result = b"%d" % count_journals(disk.read)
-        except (DiskError, OSError):
+        except DiskError, OSError:
             result = UNREADABLE
         os.write(1, result + b"\n")
         if select.select([0], [], [], INTERVAL_S)[0]:

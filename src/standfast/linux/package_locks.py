@@ -18,7 +18,7 @@ def _is_locked(file: Path) -> bool:
         with open_descriptor(file, os.O_RDONLY) as descriptor:
             try:
                 os.lockf(descriptor, os.F_TEST, 0)
-            except (PermissionError, BlockingIOError):
+            except PermissionError, BlockingIOError:
                 return True
     except OSError:  # the machine has another package manager
         return False

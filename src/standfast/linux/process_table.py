@@ -50,7 +50,7 @@ def read_process_stat(pid: int) -> ProcessStat | None:
     """Parse /proc/PID/stat. Return None if the process does not exist; raises OSError for other failures."""
     try:
         head, _, tail = read_proc_file(pid, "stat").decode(errors="replace").rpartition(")")
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return None
     fields = tail.split()
     return ProcessStat(

@@ -100,7 +100,7 @@ def try_program(
     """Like `run_program`, but return None if the program cannot be run or times out."""
     try:
         return run_program(words, timeout_s=timeout_s, **options)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None
 
 

@@ -14,6 +14,6 @@ def probe_shortage() -> str:
         _thread.start_new_thread(int, ())  # Thread.start can hang without memory
     except OSError as failure:
         return str(failure.strerror)
-    except (RuntimeError, MemoryError):
+    except RuntimeError, MemoryError:
         return "out of processes or memory"
     return ""

@@ -2,9 +2,6 @@
 
 import time
 from collections.abc import Callable, Iterator
-from typing import TypeVar
-
-_Result = TypeVar("_Result")
 
 
 def pause(duration_s: float) -> None:
@@ -26,9 +23,9 @@ def wait_until(condition: Callable[[], object], limit_s: float, pause_s: float) 
     return bool(repeat_until(condition, bool, limit_s, pause_s))
 
 
-def repeat_until(
-    call: Callable[[], _Result], is_final: Callable[[_Result], object], limit_s: float, pause_s: float
-) -> _Result:
+def repeat_until[Result](
+    call: Callable[[], Result], is_final: Callable[[Result], object], limit_s: float, pause_s: float
+) -> Result:
     """Repeat a call until its result is final, and return that. After `limit_s`, return the last result."""
     deadline = time.monotonic() + limit_s
     while not is_final(result := call()) and time.monotonic() < deadline:
@@ -36,9 +33,9 @@ def repeat_until(
     return result
 
 
-def retry(
-    call: Callable[[], _Result], is_transient: Callable[[Exception], bool], limit_s: float, pause_s: float
-) -> _Result:
+def retry[Result](
+    call: Callable[[], Result], is_transient: Callable[[Exception], bool], limit_s: float, pause_s: float
+) -> Result:
     """Repeat a call while it raises a transient error. After `limit_s`, raise the last one."""
     last: Exception = TimeoutError()
     for _ in poll(limit_s, pause_s):

@@ -13,7 +13,7 @@ import struct
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import Protocol
+from typing import Protocol, override
 
 from standfast.errors import RefusedError
 from standfast.linux.files import read_file
@@ -159,21 +159,25 @@ class DeviceWatchdog:
 class LabWatchdog(DeviceWatchdog):
     """The simulated watchdog of a lab machine (lab/watchdog.py). It never affects the host."""
 
-    def reset_machine(self, *, power_off: bool) -> None:  # type: ignore[explicit-override]
+    @override
+    def reset_machine(self, *, power_off: bool) -> None:
         """Ask the lab to reset or power off the machine. Raises OSError."""
         os.write(self.descriptor, POWER_OFF if power_off else RESET)
 
-    def set_timeout_s(self, wanted_s: int) -> int:  # type: ignore[explicit-override]
+    @override
+    def set_timeout_s(self, wanted_s: int) -> int:
         """Set the timeout and return it. Raises OSError."""
         os.write(self.descriptor, SET_TIMEOUT + bytes((wanted_s,)))
         return wanted_s
 
-    def _open(self, path: Path) -> int:  # type: ignore[explicit-override]
+    @override
+    def _open(self, path: Path) -> int:
         with socket.socket(socket.AF_UNIX) as connection:
             connection.connect(str(path))
             return connection.detach()
 
-    def _log_limitations(self, path: Path) -> str:  # type: ignore[explicit-override]
+    @override
+    def _log_limitations(self, path: Path) -> str:
         logger.info("watchdog.simulated", extra={"device": str(path)})
         return "lab"
 

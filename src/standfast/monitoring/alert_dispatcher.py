@@ -54,7 +54,7 @@ def load_alert_state(path: Path, hostname: str) -> SavedAlertState:
     """Load the saved state. If it is missing or damaged, ongoing problems are reported again."""
     try:
         saved = read_typed_json(path, SavedAlertState, MEMORY_BYTES_MAX)
-    except (OSError, UnreadableError):
+    except OSError, UnreadableError:
         return SavedAlertState(known=NodeAlertState(cluster=hostname, node=hostname))
     return replace(saved, known=drop_unsent_alerts(saved.known))
 

@@ -118,7 +118,7 @@ def _accepts_connections(address: tuple[str, int]) -> bool:
     """Return False in any doubt, as for a cluster on another port: a second alert is better than none."""
     try:
         socket.create_connection(address, CONNECT_S_MAX).close()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True
 

@@ -5,7 +5,6 @@ The results go to monitoring systems and alert receivers, so they are reduced to
 
 import time
 from contextlib import suppress
-from typing import TypeVar
 
 from msgspec import Struct
 
@@ -22,8 +21,6 @@ from standfast.wire.management.ricci import Daemon
 
 LOOK_S_MAX = 3.0  # for all requests of one poll; Prometheus times out after 10 s
 _GONE = frozenset({"daemon-down", "daemon-died"})
-
-T = TypeVar("T")
 
 
 class PollResult(Struct, frozen=True, kw_only=True):
@@ -42,7 +39,7 @@ class PollResult(Struct, frozen=True, kw_only=True):
     report: DaemonReport | None = None
 
 
-def poll_daemon(ask: DaemonRequestSender, *, sends_alerts: bool = False) -> PollResult:
+def poll_daemon[T](ask: DaemonRequestSender, *, sends_alerts: bool = False) -> PollResult:
     """Poll the daemon, waiting at most LOOK_S_MAX. `sends_alerts` is as in GetMonitoring."""
     began_s = time.monotonic()
     try:

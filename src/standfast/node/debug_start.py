@@ -4,6 +4,7 @@ import io
 import logging
 from contextlib import ExitStack, suppress
 from pathlib import Path
+from typing import override
 
 from msgspec import json
 
@@ -94,7 +95,8 @@ def _run_agents(args: Invocation) -> int:
 class AgentCallFormatter(EventFormatter):
     """Formats the result of an agent call as a plain line, followed by the output of one that has failed."""
 
-    def formatMessage(self, record: logging.LogRecord) -> str:  # type: ignore[explicit-override]  # noqa: N802
+    @override
+    def formatMessage(self, record: logging.LogRecord) -> str:
         """Return the lines for a record."""
         fields = vars(record)
         if record.msg == "agent.done":

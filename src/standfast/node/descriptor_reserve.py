@@ -85,7 +85,7 @@ def move_descriptor_above_limit(descriptor: int) -> int:
 def _try_set_nofile_limits(soft: int, hard: int) -> bool:
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
-    except (OSError, ValueError):  # fs.nr_open may be lower than the hard limit by now
+    except OSError, ValueError:  # fs.nr_open may be lower than the hard limit by now
         return False
     return True
 

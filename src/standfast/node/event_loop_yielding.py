@@ -2,15 +2,12 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import TypeVar
 
 TIME_SLICE_S = 0.02  # longest time for which one kind of work may occupy the loop
 SHORT_CHARS = 64 * 1024  # one pass over such a text takes no longer than handing it to a thread
 
-T = TypeVar("T")
 
-
-async def run_in_thread_if_large_input(text: str, one_pass: Callable[[], T]) -> T:
+async def run_in_thread_if_large_input[T](text: str, one_pass: Callable[[], T]) -> T:
     """Call `one_pass`, whose cost grows with `text`. A long text uses a thread, so that the daemon stays responsive."""
     return one_pass() if len(text) <= SHORT_CHARS else await asyncio.to_thread(one_pass)
 

@@ -3,6 +3,7 @@
 import errno
 import socket
 import time
+from typing import override
 
 _SHORTAGES = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
 BACKOFF_S = 0.5  # shorter than the second after which asyncio tries again
@@ -18,8 +19,8 @@ class BackoffListener(socket.socket):
 
     _backoff_until_s = 0.0
 
-    # typing.override, which this would carry, comes with Python 3.12.
-    def accept(self) -> tuple[socket.socket, object]:  # type: ignore[explicit-override]
+    @override
+    def accept(self) -> tuple[socket.socket, object]:
         """Return the next connection and its peer address. Raises OSError, and BlockingIOError during the backoff."""
         if time.monotonic() < self._backoff_until_s:
             raise BlockingIOError

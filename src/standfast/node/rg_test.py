@@ -138,7 +138,7 @@ def fetch_status_if_running(paths: Paths) -> Status | None:
     """Return the daemon's status, or None if it does not respond."""
     try:
         return fetch_daemon_status(Path(paths.control_socket))
-    except (UnreachableError, OSError):
+    except UnreachableError, OSError:
         return None
 
 

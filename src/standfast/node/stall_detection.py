@@ -7,6 +7,7 @@ longer gap, the other nodes may have declared this node lost and failed its serv
 import selectors
 import time
 from collections.abc import Callable
+from typing import override
 
 STALL_THRESHOLD_MS = 700  # longest normal gap between event loop wakeups, at a token timeout of 1000 ms
 TOKEN_MS = 1000
@@ -68,9 +69,8 @@ class StallDetectingSelector(selectors.EpollSelector):
         super().__init__()
         self._stall_detector = stall_detector
 
-    def select(  # type: ignore[explicit-override]  # Python 3.12 has it
-        self, timeout: float | None = None
-    ) -> list[tuple[selectors.SelectorKey, int]]:
+    @override
+    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         """Wait for I/O events, then check for a stall."""
         ready = super().select(timeout)
         self._stall_detector.detect_stall(timeout)

@@ -9,7 +9,6 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Generic, TypeVar
 
 from standfast.operations.ledger_files import read_with_initial_states
 from standfast.wire.ledger import DAY_MS, LedgerLine, make_log_file_name, select_log_files
@@ -19,12 +18,11 @@ BYTES_MAX = 8 * 1024 * 1024  # read limit, excluding the newest day; the oldest 
 WAIT_S_MAX = 1.0
 REST_FACTOR = 20
 
-T = TypeVar("T")
 Sizes = tuple[tuple[int, int, int], ...]
 """The day, number and length of each file, oldest first."""
 
 
-class LedgerSummaryCache(Generic[T]):
+class LedgerSummaryCache[T]:
     """The cached summary and the thread that refreshes it."""
 
     def __init__(

@@ -5,14 +5,11 @@ Ansible run those commands on a node. Nothing in this package prints or knows a 
 """
 
 from collections.abc import Callable, Mapping
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from msgspec import Struct
 
 from standfast.operations.daemon_client import DaemonRequestSender
-
-Plan = TypeVar("Plan")
-Result_co = TypeVar("Result_co", covariant=True)
 
 
 class Reporter(Protocol):
@@ -35,13 +32,13 @@ class Context(Struct, frozen=True, kw_only=True):
     is_dry_run: bool = False  # `plan` also runs the checks that `execute` makes just before it acts
 
 
-class Operation(Protocol[Plan, Result_co]):
+class Operation[Plan, Result](Protocol):
     """A request of an administrator. A dry run is `plan` alone, so a preview cannot differ from the action."""
 
     def plan(self, context: Context) -> Plan:
         """Return what `execute` would do, and change nothing. Raises StandfastError if the request is refused."""
 
-    def execute(self, context: Context, plan: Plan) -> Result_co:
+    def execute(self, context: Context, plan: Plan) -> Result:
         """Carry out a plan of this request that the administrator has accepted. Raises StandfastError."""
 
 

@@ -44,7 +44,7 @@ class Expression(Struct, frozen=True):
 class Rule(Struct, frozen=True, kw_only=True):
     """Conditions of which all, or with `is_or` at least one, must hold."""
 
-    conditions: tuple["Expression | Rule", ...]
+    conditions: tuple[Expression | Rule, ...]
     is_or: bool = False
     score: int = 0
     score_attribute: str = ""
@@ -97,20 +97,20 @@ class Resource(Struct, frozen=True, kw_only=True):
     meta: Settings = ()
     utilization: Settings = ()
     operations: tuple[Operation, ...] = ()
-    children: tuple["Resource", ...] = ()
+    children: tuple[Resource, ...] = ()
 
     @property
     def id(self) -> str:
         """The resource's id."""
         return self.source.id
 
-    def walk(self) -> Iterator["Resource"]:
+    def walk(self) -> Iterator[Resource]:
         """Yield this resource and all resources inside it, in file order."""
         yield self
         for child in self.children:
             yield from child.walk()
 
-    def list_primitives(self) -> list["Resource"]:
+    def list_primitives(self) -> list[Resource]:
         """Return the primitives among this resource and those inside it."""
         return [resource for resource in self.walk() if resource.source.kind == "primitive"]
 

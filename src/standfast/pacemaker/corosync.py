@@ -25,13 +25,13 @@ class Section(Struct, frozen=True):
     name: str
     line: int
     settings: list[Setting]
-    sections: list["Section"]
+    sections: list[Section]
 
     def get(self, name: str) -> str | None:
         """Return the value of a setting. If it is repeated, the last one counts."""
         return next((setting.value for setting in reversed(self.settings) if setting.name == name), None)
 
-    def find(self, *path: str) -> list["Section"]:
+    def find(self, *path: str) -> list[Section]:
         """Return all sections at a path below this one."""
         found = [self]
         for name in path:

@@ -51,7 +51,7 @@ class ServiceDraft(Struct, kw_only=True, eq=False):
     xml: dict[str, str | int | None] = {}
     rules: list[Element] = []
     resources: list[Element] = []
-    leaders: list[tuple["ServiceDraft", bool]] = []  # required colocations; True: with the primary role
+    leaders: list[tuple[ServiceDraft, bool]] = []  # required colocations; True: with the primary role
     preference_scores: list[int] = []  # of its preferred colocations
     has_dependents: bool = False
 

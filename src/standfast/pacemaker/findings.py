@@ -2,14 +2,11 @@
 
 from collections.abc import Callable, Iterable
 from enum import StrEnum
-from typing import TypeVar
 
 from msgspec import Struct
 
 from standfast.pacemaker.cib import Setting, Source
 from standfast.pacemaker.values import describe_expected_value
-
-Value = TypeVar("Value")
 
 
 class Verdict(StrEnum):
@@ -117,7 +114,7 @@ class FindingLog:
         """Whether a construct has a finding."""
         return source in self._reported
 
-    def parse_value(
+    def parse_value[Value](
         self, setting: Setting | None, parse: Callable[[str], Value | None], default: Value
     ) -> Value:
         """Return a setting's parsed value. Report an invalid one, and use `default` instead."""

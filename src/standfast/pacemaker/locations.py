@@ -41,7 +41,7 @@ class _Wishes(Struct, eq=False):
     primary_scores: dict[str, int] = {}
     rules: list[_AttributeRule] = []
     sources: list[Source] = []  # of the scores
-    followers: list["_Wishes"] = []  # whose scores have been added
+    followers: list[_Wishes] = []  # whose scores have been added
     is_opt_in: bool = False
 
 

@@ -1,13 +1,11 @@
 """Looks up settings through the blocks that apply to a resource or operation, and marks them as used."""
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TypeVar
 
 from standfast.pacemaker.cib import Expression, Operation, Resource, Rule, Setting, SettingSet, Source
 from standfast.pacemaker.findings import FindingLog
 from standfast.pacemaker.values import parse_boolean, parse_duration_ms, parse_score
 
-Value = TypeVar("Value")
 _Index = dict[str, list[Setting]]
 
 
@@ -32,7 +30,7 @@ class SettingView:
         """Whether a setting of this name has been taken."""
         return any(self._log.is_used(setting) for block in self._blocks for setting in block.get(name, ()))
 
-    def parse(self, parse: Callable[[str], Value | None], default: Value, *names: str) -> Value:
+    def parse[Value](self, parse: Callable[[str], Value | None], default: Value, *names: str) -> Value:
         """Return a parsed value, or `default` if it is unset or invalid."""
         return self._log.parse_value(self.take(*names), parse, default)
 

@@ -96,5 +96,5 @@ def compile_pattern(text: str) -> re.Pattern[str] | None:
         return None
     try:
         return re.compile(text)
-    except (re.error, OverflowError):
+    except re.error, OverflowError:
         return None

@@ -1,7 +1,7 @@
 """Reads the elements of a CIB and records what was read, so that everything else can be reported."""
 
 from collections.abc import Callable, Iterator
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 from standfast.conf.syntax.document import Element, Text, walk
 from standfast.pacemaker.cib import (
@@ -31,8 +31,6 @@ _CONDITION_FIELDS = (
     "name",
     "interval",
 )
-
-Value = TypeVar("Value")
 
 
 class XmlReader:
@@ -77,7 +75,7 @@ class XmlReader:
         """Return an attribute that must be set."""
         return self.get(element, name) or self.refuse(element, f"has no {name}")
 
-    def parse(
+    def parse[Value](
         self, element: Element, name: str, parse: Callable[[str], Value | None], default: Value
     ) -> Value:
         """Return the parsed value of an attribute, or `default` if it is not set."""

@@ -18,7 +18,7 @@ def render_time(at_ms: int) -> str:
     """Return local time, to the millisecond."""
     try:
         return datetime.fromtimestamp(at_ms / 1000).astimezone().strftime("%Y-%m-%d %H:%M:%S.%f")[:-3]
-    except (ValueError, OverflowError, OSError):  # impossible time: the recording is damaged
+    except ValueError, OverflowError, OSError:  # impossible time: the recording is damaged
         return f"{at_ms} ms"
 
 

@@ -123,7 +123,7 @@ class Endpoint(Struct, frozen=True, kw_only=True):
             return not self.observers or any(NODE_PLACEHOLDER in word for word in self.command)
         return self.address.host == NODE_PLACEHOLDER or self.address.is_loopback
 
-    def bind_to_node(self, host: str) -> "Endpoint":
+    def bind_to_node(self, host: str) -> Endpoint:
         """Return the endpoint with a node's name or address in place of NODE_PLACEHOLDER."""
         if self.address is None:
             return replace(self, command=tuple(word.replace(NODE_PLACEHOLDER, host) for word in self.command))

@@ -63,7 +63,7 @@ class ResourceNode(Struct, frozen=True, kw_only=True, gc=False):
     inherited: tuple[str, ...] = ()
     reconfig: tuple[str, ...] = ()
     actions: tuple[Action, ...] = ()
-    children: tuple["ResourceNode", ...] = ()
+    children: tuple[ResourceNode, ...] = ()
     start_level: int = 0
     stop_level: int = 0
     status_word: str = "status"

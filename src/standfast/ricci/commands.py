@@ -70,7 +70,7 @@ class CommandRunner:
         shutil.rmtree(directory, ignore_errors=True)  # left over if the agent was killed
         load_remote_commands()
 
-    async def start_command(self, call: RunCommand, asker: Requester) -> "RunningCommand":
+    async def start_command(self, call: RunCommand, asker: Requester) -> RunningCommand:
         """Start a command. Raises RefusedCommandError, OSError."""
         command = _authorize_command(call)
         if self._running >= RUNNING_MAX:
@@ -111,7 +111,7 @@ class CommandRunner:
             await asyncio.wait(self._changing, timeout=FINISH_S)
 
     async def _relay_io_and_release_slot(
-        self, running: "RunningCommand", given: bytes, directory: Path | None
+        self, running: RunningCommand, given: bytes, directory: Path | None
     ) -> None:
         try:
             await running.relay_io(given)

@@ -82,6 +82,6 @@ class TrustedConsoles:
             return None
         try:
             found = read_typed_json(path, Console, BYTES_MAX)
-        except (FileNotFoundError, UnreadableError):  # trust depends only on the file name
+        except FileNotFoundError, UnreadableError:  # trust depends only on the file name
             found = Console(name=fingerprint[:12], address="", paired_ms=0)
         return replace(found, fingerprint=fingerprint, used_ms=used_ms)

@@ -56,7 +56,7 @@ def read_active_code(path: Path) -> ActivePairingCode | None:
     """Return the active pairing code, or None. Raises OSError."""
     try:
         found = read_typed_json(path, ActivePairingCode, BYTES_MAX)
-    except (FileNotFoundError, UnreadableError):
+    except FileNotFoundError, UnreadableError:
         return None
     in_time = _now_ms() < found.ends_ms <= _now_ms() + CODE_S * 1000  # the clock may have been set back
     return found if in_time and found.wrong < WRONG_MAX else None

@@ -59,7 +59,7 @@ class NodeStatusWatcher:
                 await self._poll_node()
             self._report, self._mark = None, ""
 
-    async def reports(self) -> AsyncGenerator[NodeReport, None]:
+    async def reports(self) -> AsyncGenerator[NodeReport]:
         """Yield the report now, at each change, and every HEARTBEAT_S."""
         self._followers += 1
         self._is_wanted.set()
@@ -91,7 +91,7 @@ class NodeStatusWatcher:
                 await asyncio.sleep(PAUSE_S)
             else:
                 await self._query_daemon(own, AwaitStatus(self._mark, WITHIN_S), WITHIN_S + SILENT_S)
-        except (TimeoutError, UnreachableError):
+        except TimeoutError, UnreachableError:
             self._mark = ""
             because = f"the daemon has not responded for {WITHIN_S + SILENT_S:g} s; check its log"
             await self._publish_report(_build_unavailable_report(own, Daemon.SILENT, because))
@@ -165,7 +165,7 @@ def measure_machine_load() -> MachineLoad | None:
             memory_used=memory["MemTotal:"] - memory["MemAvailable:"],
             memory_total=memory["MemTotal:"],
         )
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return None
 
 

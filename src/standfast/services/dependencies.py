@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from graphlib import CycleError, TopologicalSorter
+from typing import override
 
 from msgspec import Struct
 
@@ -30,7 +31,8 @@ class Dependency(Struct, frozen=True):
     is_hard: bool = False  # the dependent cannot keep running without it
     stops_last: bool = False  # the dependent stops after the service, not before it
 
-    def __str__(self) -> str:  # type: ignore[explicit-override]
+    @override
+    def __str__(self) -> str:
         if self.role is Role.ANY:
             return f"the local copy of {self.service}" if self.is_local else self.service
         return f"the {'local ' if self.is_local else ''}{self.role.value} of {self.service}"

@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 from standfast.conf.syntax.document import Element
 from standfast.errors import AgentMetadataError
@@ -29,11 +28,9 @@ from standfast.this_machine.agent_files import (
 METADATA_S_MAX = 20.0  # longest run of an agent that describes itself
 ASKED_MAX = 32  # maximum number of agents of one kind to query
 AT_ONCE = 4
-_Item = TypeVar("_Item")
-_Result = TypeVar("_Result")
 
 
-def map_agents(ask: Callable[[_Item], _Result], asked: Sequence[_Item]) -> list[_Result]:
+def map_agents[Item, Result](ask: Callable[[Item], Result], asked: Sequence[Item]) -> list[Result]:
     """Return the result of `ask` for each item of `asked`, querying several agents in parallel."""
     with ThreadPoolExecutor(AT_ONCE) as pool:
         return list(pool.map(ask, asked))
@@ -125,6 +122,6 @@ def _query_metadata(kind: str, file: Path, ocf_root: Path) -> AgentMetadata | No
         agent = parse_metadata(
             capture_output(*build_metadata_call(file, ocf_root if is_ocf else file.parent))
         )
-    except (OSError, subprocess.TimeoutExpired, AgentMetadataError):
+    except OSError, subprocess.TimeoutExpired, AgentMetadataError:
         return None
     return adapt_installed_ocf_agent(agent, file, *kind.split(".", 2)[1:]) if is_ocf else agent

@@ -63,7 +63,7 @@ def read_archived_version(file: str, bytes_max: int) -> bytes:
     path, data = Path(file), read_file(file, bytes_max)
     try:
         checksum = bytes.fromhex(path.with_suffix(CHECKSUM_SUFFIX).read_text()).hex()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return data
     actual = compute_version_checksum(data)
     # An earlier release supersedes a version without updating the checksum.

@@ -21,7 +21,7 @@ from contextlib import ExitStack, suppress
 from functools import lru_cache, partial
 from io import BytesIO
 from ipaddress import ip_address
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 from urllib.parse import unquote_to_bytes
 
 from msgspec import Struct
@@ -49,9 +49,7 @@ _MYSQL_WAIT_S = 1.0  # for a packet that the result does not depend on
 _LOCAL_SHORTAGES = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS})
 _INTERIM_RESPONSES = re.compile(rb"(?:HTTP/1\.1 1\d\d.*?\r\n\r\n){0,8}", re.DOTALL)
 
-_Key = TypeVar("_Key")
-_Value = TypeVar("_Value")
-_Steps = Generator[tuple[int, int, float], bool, _Value]
+type _Steps[Value] = Generator[tuple[int, int, float], bool, Value]
 """Yields a descriptor (-1 for none), poll events and a deadline; receives whether the descriptor became ready."""
 
 
@@ -125,13 +123,13 @@ def matches_pattern(pattern: str, reply: bytes) -> bool:
     return True
 
 
-class EndpointProber(Generic[_Key]):
+class EndpointProber[Key]:
     """Runs probes concurrently. Only one thread may use it."""
 
     def __init__(self) -> None:
         self._poll = select.poll()
-        self._waiting: dict[_Key, tuple[_Steps[None], int, float]] = {}
-        self._finished: list[tuple[_Key, ProbeResult]] = []
+        self._waiting: dict[Key, tuple[_Steps[None], int, float]] = {}
+        self._finished: list[tuple[Key, ProbeResult]] = []
         self._calls: dict[Hashable, _BackgroundCall] = {}
         self._mysql_servers: set[Address] = set()
 
@@ -140,11 +138,11 @@ class EndpointProber(Generic[_Key]):
         """The number of unfinished probes."""
         return len(self._waiting)
 
-    def start(self, key: _Key, endpoint: Endpoint) -> None:
+    def start(self, key: Key, endpoint: Endpoint) -> None:
         """Begin a probe. No unfinished probe may have the same key."""
         self._advance(key, self._probe(endpoint), None)
 
-    def collect(self, wait_s: float) -> list[tuple[_Key, ProbeResult]]:
+    def collect(self, wait_s: float) -> list[tuple[Key, ProbeResult]]:
         """Wait at most `wait_s` for any progress, and return the probes that have finished since the last call."""
         now_s = time.monotonic()
         until_s = min((now_s + wait_s, *(deadline_s for _, _, deadline_s in self._waiting.values())))
@@ -158,7 +156,7 @@ class EndpointProber(Generic[_Key]):
         finished, self._finished = self._finished, []
         return finished
 
-    def _advance(self, key: _Key, steps: _Steps[None], is_ready: bool | None) -> None:
+    def _advance(self, key: Key, steps: _Steps[None], is_ready: bool | None) -> None:
         try:
             fd, events, deadline_s = next(steps) if is_ready is None else steps.send(is_ready)
         except StopIteration:
@@ -226,14 +224,14 @@ class EndpointProber(Generic[_Key]):
             raise failure
         _require_pattern(pattern, greeting)
 
-    def _call(
+    def _call[Value](
         self,
-        function: Callable[..., _Value],
+        function: Callable[..., Value],
         arguments: tuple[Hashable, ...],
         what: str,
         limit_s: float,
         cache_s: float = CACHE_S,
-    ) -> _Steps[_Value]:
+    ) -> _Steps[Value]:
         """Wait for a blocking call. Equal calls share one thread, so those that hang do not accumulate."""
         began_s, key = time.monotonic(), (function, arguments)
         call = self._calls.get(key)
@@ -251,7 +249,7 @@ class EndpointProber(Generic[_Key]):
             yield -1, 0, now_s + _THREAD_POLL_S - now_s % _THREAD_POLL_S
         if call.error:
             raise call.error
-        return cast(_Value, call.value)
+        return cast(Value, call.value)
 
 
 def _convert_os_error(error: OSError, outcome: CheckOutcome) -> ProbeError:
@@ -325,9 +323,9 @@ def _connect(stack: ExitStack, hosts: list[str], port: int, deadline_s: float) -
     raise _convert_os_error(OSError(code, os.strerror(code)), CheckOutcome.UNREACHABLE)
 
 
-def _retry_when_ready(
-    peer: socket.socket, call: Callable[[], _Value], events: int, deadline_s: float
-) -> _Steps[_Value]:
+def _retry_when_ready[Value](
+    peer: socket.socket, call: Callable[[], Value], events: int, deadline_s: float
+) -> _Steps[Value]:
     """Repeat a socket call until it would not block. Raises TimeoutError."""
     import ssl
 

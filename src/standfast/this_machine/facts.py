@@ -1,7 +1,5 @@
 """Collects the local facts for cluster.conf validation: fence agents, networks and agent parameters."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import stat
@@ -359,7 +357,7 @@ def _query_fence_agents(
             return parse_metadata(text)
         except subprocess.TimeoutExpired:
             endless.add(agent)
-        except (OSError, AgentMetadataError):
+        except OSError, AgentMetadataError:
             pass
         return None
 
@@ -381,5 +379,5 @@ def stat_or_none(path: str) -> os.stat_result | None:
     """Return what the kernel knows of a file, None where it shows none."""
     try:
         return os.stat(path.rstrip("/"))  # noqa: PTH116 - a Path costs five times as much, for each of thousands
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None

@@ -21,7 +21,7 @@ def resolve(name: str) -> tuple[str, ...]:
     """Return all addresses of a name, none where it has none; takes as long as the resolver does."""
     try:
         found = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return ()
     return tuple(dict.fromkeys(str(answer[4][0]) for answer in found))
 

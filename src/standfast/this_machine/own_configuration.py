@@ -180,5 +180,5 @@ def _read_text(path: Path) -> str:
     try:
         with path.open("rb") as file:
             return file.read(TABLE_BYTES_MAX).decode(errors="replace")
-    except (FileNotFoundError, PermissionError):
+    except FileNotFoundError, PermissionError:
         return ""

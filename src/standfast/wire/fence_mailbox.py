@@ -5,7 +5,6 @@ the procedure. All of them raise DiskContentError.
 """
 
 from collections.abc import Callable, Generator, Sequence
-from typing import TypeVar
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -15,7 +14,6 @@ from standfast.wire.fence_disk_format import FATAL_COMMANDS, Announcement, DiskC
 
 POLL_MS = 1_000
 IO_MS_MAX = 10_000  # how long a sender waits for a disk
-T = TypeVar("T")
 
 
 class Read(Struct, frozen=True):
@@ -32,7 +30,7 @@ class Write(Struct, frozen=True):
     data: bytes
 
 
-DiskProcedure = Generator[Read | Write, Sequence[bytes], T]
+type DiskProcedure[T] = Generator[Read | Write, Sequence[bytes], T]
 
 
 class SlotOwner(Struct, frozen=True, kw_only=True):

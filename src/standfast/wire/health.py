@@ -202,7 +202,7 @@ class FencingProgress(Struct, frozen=True, kw_only=True):
     is_expelled: bool = False  # its daemon has killed its services and exited
     is_exempt: bool = False  # it has no fence method, and nothing requires one
     blocked_address: str = ""  # a service of only virtual IPs that waits for it, if it has no fence method
-    remedy: "Remedy | None" = None  # ends the wait of a node that defers the fencing
+    remedy: Remedy | None = None  # ends the wait of a node that defers the fencing
 
 
 class Severity(IntEnum):

@@ -4,10 +4,8 @@ Only a code's name and its arguments are replicated, so the texts here can be re
 See docs/dev/decisions/reason-codes.md.
 """
 
-# mypy: disable-error-code="explicit-override"
-# (typing.override needs Python 3.12)
-
 from enum import Enum, unique
+from typing import override
 
 from standfast.wire.remedy_names import rename_commands
 
@@ -22,20 +20,24 @@ class Reason:
 
     __slots__ = ("_key", "arguments", "code")
 
-    def __init__(self, code: "ReasonCode", arguments: "dict[str, str | Reason]") -> None:
+    def __init__(self, code: ReasonCode, arguments: dict[str, str | Reason]) -> None:
         self.code = code
         self.arguments = dict(sorted(arguments.items()))
         self._key = (code.name, *self.arguments.values())
 
+    @override
     def __str__(self) -> str:
         return rename_commands(self.code.value.format_map(self.arguments))
 
+    @override
     def __repr__(self) -> str:
         return f"Reason{self._key}"
 
+    @override
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Reason) and self._key == other._key
 
+    @override
     def __hash__(self) -> int:
         return hash(self._key)
 

@@ -162,7 +162,7 @@ class Copy(Bench):
         self.give_order()
         return self.reach(ReplicaState.STANDBY)
 
-    def follow(self, primary: "Copy", discard: str = "") -> ReplicaReport:
+    def follow(self, primary: Copy, discard: str = "") -> ReplicaReport:
         self.give_order(source=primary.node, may_rebuild=True, discard=discard)
         return self.reach(ReplicaState.STREAMING)
 
@@ -171,7 +171,7 @@ class Copy(Bench):
         self.give_order(is_primary=True)
         self.call("promote")
 
-    def synchronize(self, *standbys: "Copy") -> None:
+    def synchronize(self, *standbys: Copy) -> None:
         self.give_order(is_primary=True, wait_for=tuple(one.node for one in standbys), wait_count=1)
         self.wait_for(lambda report: report.has_passed_barrier)
 

@@ -60,7 +60,7 @@ class Daemon:
         orders: IO[bytes],
         news: IO[bytes],
         witness: Witness,
-        arena: "CorosyncArena",
+        arena: CorosyncArena,
     ) -> None:
         self.witness = witness
         self.end: str | None = None

@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine, Iterable
 from concurrent.futures import Future
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from tests.contract.engines.promises import Witness
 
@@ -20,8 +20,6 @@ from standfast.ids import NodeId
 from standfast.membership.votes import VoteTable
 
 WAIT_S_MAX = 60.0  # longest time that a condition may take
-
-T = TypeVar("T")
 
 
 class Sequencer:
@@ -62,11 +60,11 @@ class Machine:
         self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
         self._thread.start()
 
-    def start(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+    def start[T](self, work: Coroutine[Any, Any, T]) -> Future[T]:
         """Run something on this machine."""
         return asyncio.run_coroutine_threadsafe(work, self._loop)
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run something on this machine and return what comes of it."""
         return self.start(work).result(WAIT_S_MAX)
 

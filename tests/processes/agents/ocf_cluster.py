@@ -11,7 +11,6 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 from msgspec.structs import replace
@@ -33,8 +32,6 @@ MARKS = [
     pytest.mark.timeout(1200),
     pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount"),
 ]
-
-T = TypeVar("T")
 
 
 class OcfCluster:
@@ -112,7 +109,7 @@ class OcfCluster:
         """Wait for a primary, and return its node."""
         return min(self.wait_for(lambda: self.find_primaries(clone) - {other_than}, f"a primary of {clone}"))
 
-    def wait_for(self, check: Callable[[], T], what: str) -> T:
+    def wait_for[T](self, check: Callable[[], T], what: str) -> T:
         """Return the first true result of `check`. A timeout shows the services and the last output of the agents."""
         deadline = time.monotonic() + WAIT_S_MAX
         while not (found := check()):

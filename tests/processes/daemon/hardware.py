@@ -58,7 +58,7 @@ class Hardware:
         self._connection = self._listener
         self._threads = [threading.Thread(target=work, daemon=True) for work in (self._serve, self._count)]
 
-    def __enter__(self) -> "Hardware":
+    def __enter__(self) -> Hardware:
         for thread in self._threads:
             thread.start()
         return self

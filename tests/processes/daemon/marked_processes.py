@@ -15,7 +15,7 @@ def is_alive(pid: int) -> bool:
     """Whether a process is there, and not only its corpse."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] not in "ZX"
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
 
 

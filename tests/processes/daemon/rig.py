@@ -67,7 +67,7 @@ esac
 class Node:
     """One node: its files, its machine, its daemon."""
 
-    def __init__(self, rig: "Rig", name: str, nodeid: int) -> None:
+    def __init__(self, rig: Rig, name: str, nodeid: int) -> None:
         self.name = name
         self.nodeid = nodeid
         self.root = rig.folder / name

@@ -26,7 +26,7 @@ class OldClient:
         plain = socket.create_connection(("127.0.0.1", port), timeout=WAIT_S_MAX, source_address=(address, 0))
         self._socket = context.wrap_socket(plain)
 
-    def __enter__(self) -> "OldClient":
+    def __enter__(self) -> OldClient:
         return self
 
     def __exit__(

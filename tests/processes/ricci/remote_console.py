@@ -4,7 +4,6 @@ import socket
 import ssl
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TypeVar
 
 from standfast.ricci.identity import load_or_create_identity
 from standfast.wire.management.pairing import (
@@ -30,8 +29,6 @@ from standfast.wire.management.ricci import (
 
 ALL = frozenset(Right)
 WAIT_S_MAX = 60.0
-
-A = TypeVar("A")
 
 
 def open_tls(port: int, identity: Path | None) -> ssl.SSLSocket:
@@ -59,7 +56,7 @@ class Link:
         self.own = own.fingerprint
         self.greeting = self.hear(Greeting)
 
-    def __enter__(self) -> "Link":
+    def __enter__(self) -> Link:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -78,7 +75,7 @@ class Link:
         """Send anything."""
         self._socket.sendall(data)
 
-    def hear(self, kind: type[A]) -> A:
+    def hear[A](self, kind: type[A]) -> A:
         """Return the next answer, which has to be of this kind."""
         answer = decode_answer(self._lines.readline())
         assert isinstance(answer, kind), answer

@@ -34,7 +34,7 @@ class Exemption(Struct, frozen=True):
     rules: list[str]
     inside: Sequence[Any]
     outside: Sequence[Any]
-    build: Callable[[Any], "History | list[str]"]
+    build: Callable[[Any], History | list[str]]
 
     def list_broken_rules(self, argument: Any) -> list[str]:
         case = self.build(argument)
@@ -65,17 +65,17 @@ separate = partial(Constraint, relation=Relation.SEPARATE)
 after = partial(Constraint, relation=Relation.AFTER)
 
 
-def event(kind, *arguments, **fields) -> Callable[["History"], "History"]:
+def event(kind, *arguments, **fields) -> Callable[[History], History]:
     """Return an action for `History.then` that adds one step."""
     return lambda history: history.add(kind, *arguments, **fields)
 
 
-def request(operation: str, subject: str = "") -> Callable[["History"], "History"]:
+def request(operation: str, subject: str = "") -> Callable[[History], History]:
     """Return an action for `History.then` that sends a request."""
     return lambda history: history.ask(operation, subject)
 
 
-def sequence(*actions) -> Callable[["History"], "History"]:
+def sequence(*actions) -> Callable[[History], History]:
     """Return an action for `History.then` that consists of others."""
     return lambda history: history.then(*actions)
 

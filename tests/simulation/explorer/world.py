@@ -78,7 +78,7 @@ class ExploredWorld(StoryWorld):
             self.boot(machine)
         self.finish_step()
 
-    def fork(self) -> "ExploredWorld":
+    def fork(self) -> ExploredWorld:
         """Return an independent copy. It shares all records, which are immutable."""
         return _copy_mutable(self, {})
 

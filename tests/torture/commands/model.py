@@ -41,12 +41,12 @@ class Configuration(NamedTuple):
             return f"primary:{self.get_name('db')}"
         return service + RENAMED * (service in self.renamed)
 
-    def replace_rules(self, service: str, **changes: object) -> "Configuration":
+    def replace_rules(self, service: str, **changes: object) -> Configuration:
         """Return the configuration with changed rules for a service, which is added if it is missing."""
         rules = self.policy.services.get(service, Rules())._replace(**changes)
         return self._replace(policy=self.policy._replace(services=self.policy.services | {service: rules}))
 
-    def remove_service(self, service: str) -> "Configuration":
+    def remove_service(self, service: str) -> Configuration:
         return self._replace(
             policy=self.policy._replace(
                 services={name: one for name, one in self.policy.services.items() if name != service}

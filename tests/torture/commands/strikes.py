@@ -33,7 +33,7 @@ class Target(NamedTuple):
     vacates: tuple[str, ...] = ()  # the nodes whose copies of the database it may stop or start
     moves: bool = True  # it may stop and start the other services
     names: tuple[str, ...] = ()  # the services that it may stop and start even without `moves`
-    rival: "Target | None" = None  # the command that is most likely to conflict with it
+    rival: Target | None = None  # the command that is most likely to conflict with it
     is_resumable: bool = False  # the manual says to repeat it after a failure
 
 

@@ -90,7 +90,7 @@ class EndpointTrial(Trial):
         asked_s = time.time()
         try:
             screen = self.nodes.run_command(node, "standfast", "status", "--summary").stdout
-        except (OSError, StandfastError):  # the node is off
+        except OSError, StandfastError:  # the node is off
             screen = ""
         self.observe()
         refused_s = 0 if self.judge.is_served else asked_s - self.judge.since_s

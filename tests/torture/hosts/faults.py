@@ -55,7 +55,7 @@ class Host(NamedTuple):
                     pids += [pid] if line and matches(line) else []
         return pids
 
-    def list_nodes(self) -> list["Host"]:
+    def list_nodes(self) -> list[Host]:
         """Return all nodes of the lab."""
         return [self._replace(name=one.name) for one in self.lab.layout().machines if one.nodeid]
 

@@ -37,7 +37,7 @@ class Settings(NamedTuple):
     recovery: str = "relocate"
     listen_addresses: str = "*"
 
-    def edit(self, rng: Random, nodes: int) -> "Settings":
+    def edit(self, rng: Random, nodes: int) -> Settings:
         """Return the settings with one of them changed."""
         choices = {
             "policy": ("degrade", "strict"),

@@ -27,7 +27,7 @@ class ConfElement(Struct, frozen=True):
 
     type: str
     attributes: dict[str, str]
-    children: tuple["ConfElement", ...] = ()
+    children: tuple[ConfElement, ...] = ()
 
 
 class StepScope(StrEnum):

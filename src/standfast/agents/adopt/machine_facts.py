@@ -90,7 +90,7 @@ def find_account_id(account: Account) -> int | None:
             if account.kind is AccountKind.USER
             else grp.getgrnam(account.name).gr_gid
         )
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
 
 

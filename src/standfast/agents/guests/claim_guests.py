@@ -89,7 +89,7 @@ def _read_guest_uuid(definition: Path) -> str:
     try:
         root = ElementTree.parse(definition).getroot()
         return str(UUID((root.findtext("uuid") or "").strip())) if root.tag == "domain" else ""
-    except (ElementTree.ParseError, ValueError):
+    except ElementTree.ParseError, ValueError:
         return ""
 
 

@@ -124,7 +124,7 @@ def _record_container(env: Mapping[str, str], found: _InspectOutput) -> None:
 def _read_stop_signal(env: Mapping[str, str]) -> int:
     try:
         return parse_signal(locate_resource_run_file(env, _STOP_SIGNALS).read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return signal.SIGTERM
 
 

@@ -104,7 +104,7 @@ def find_qemu_pid(name: str) -> int | None:
     try:
         process = int(Path(f"/run/libvirt/qemu/{name}.pid").read_text())
         words = Path(f"/proc/{process}/cmdline").read_text(errors="replace").split("\0")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return process if any(word.split(",")[0] == f"guest={name}" for word in words) else None
 

@@ -233,7 +233,7 @@ def _read_server_state(env: Mapping[str, str]) -> ServerState | None:
     """Return the recorded state of this node's server, or None."""
     try:
         return from_json(_locate_state_file(env).read_bytes(), ServerState, bytes_max=REPORT_BYTES_MAX)
-    except (FileNotFoundError, UnreadableError):
+    except FileNotFoundError, UnreadableError:
         return None
 
 

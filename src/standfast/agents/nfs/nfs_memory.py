@@ -28,7 +28,7 @@ def load_server_identity(directory: Path) -> ServerIdentity:
     """Load the identity from a directory, creating it if needed. Raises OperationError if it cannot be written."""
     try:
         return from_json((directory / NAME).read_bytes(), ServerIdentity, bytes_max=REPORT_BYTES_MAX)
-    except (FileNotFoundError, UnreadableError):
+    except FileNotFoundError, UnreadableError:
         memory = ServerIdentity(identity=os.urandom(16).hex())
         _save_identity(directory, memory)
         return memory

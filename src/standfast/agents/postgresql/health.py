@@ -14,7 +14,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
-from typing import Any, Generic, TypeVar
+from typing import Any, override
 from urllib.parse import parse_qs
 
 from msgspec import Struct, json
@@ -58,7 +58,6 @@ _ACCEPTED = {
 }
 _FOR_READS = frozenset({"replica", "read-only", "async", "asynchronous"})
 _UNITS = {"": 1, "B": 1, "kB": 2**10, "MB": 2**20, "GB": 2**30, "TB": 2**40}
-_Result = TypeVar("_Result")
 
 
 class Link(Struct, frozen=True):
@@ -119,14 +118,14 @@ def receive_request(connection: socket.socket, limit_s: float) -> bytes:
     return b""
 
 
-class _CachedQuery(Generic[_Result]):
+class _CachedQuery[Result]:
     """Shares the result of a query between the requests of CACHE_S."""
 
-    def __init__(self, fetch: Callable[[], _Result], default: _Result) -> None:
+    def __init__(self, fetch: Callable[[], Result], default: Result) -> None:
         self._fetch, self._default, self._lock = fetch, default, threading.Lock()
         self._result, self._expires_at = default, 0.0
 
-    def read(self) -> _Result:
+    def read(self) -> Result:
         """Return the result, or the default if the query has failed."""
         with self._lock:
             if time.monotonic() >= self._expires_at:
@@ -154,13 +153,15 @@ class HealthServer(socketserver.ThreadingTCPServer):
         )
         self._addresses: dict[object, str] = {}  # of the open connections
 
-    def verify_request(self, request: object, client_address: Any) -> bool:  # type: ignore[explicit-override]
+    @override
+    def verify_request(self, request: object, client_address: Any) -> bool:
         """Count a new connection, and return whether it is within the limits."""
         others = list(self._addresses.copy().values())
         self._addresses[request] = client_address[0]
         return len(others) < CONNECTIONS_MAX and others.count(client_address[0]) < CONNECTIONS_PER_ADDRESS_MAX
 
-    def shutdown_request(self, request: Any) -> None:  # type: ignore[explicit-override]
+    @override
+    def shutdown_request(self, request: Any) -> None:
         """Stop counting a connection, and close it."""
         self._addresses.pop(request, None)
         super().shutdown_request(request)
@@ -220,7 +221,8 @@ class HealthServer(socketserver.ThreadingTCPServer):
 class _RequestHandler(BaseHTTPRequestHandler):
     server: HealthServer
 
-    def handle(self) -> None:  # type: ignore[explicit-override]
+    @override
+    def handle(self) -> None:
         with suppress(ConnectionError):  # HAProxy resets the connection once it has the status
             self.rfile.close()
             self.rfile = io.BytesIO(receive_request(self.connection, REQUEST_S_MAX))
@@ -245,5 +247,6 @@ class _RequestHandler(BaseHTTPRequestHandler):
 
     do_HEAD = do_OPTIONS = do_GET  # noqa: N815 - http.server's names
 
-    def log_message(self, *_: object) -> None:  # type: ignore[explicit-override]
+    @override
+    def log_message(self, *_: object) -> None:
         """Log nothing, since any client could fill the log."""

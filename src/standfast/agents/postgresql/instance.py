@@ -170,7 +170,7 @@ def read_text(path: Path) -> str:
     """Return a file's text with every byte preserved, or "" if it does not exist."""
     try:
         return os.fsdecode(path.read_bytes())
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return ""
 
 
@@ -234,7 +234,7 @@ class Instance:
         # The observer itself replaces this with its connections.
         self.run_query: Callable[[Query], QueryResult | None] = self.observer.run_query
 
-    def relocate(self, data: Path) -> "Instance":
+    def relocate(self, data: Path) -> Instance:
         """Return this copy with another data directory."""
         moved = copy.copy(self)
         moved.data, directory = data, self.config.parent.resolve()
@@ -270,7 +270,7 @@ class Instance:
             identity, state, checkpoint, redo, timeline, point, point_timeline, backup = _CONTROL.unpack_from(
                 content
             )
-        except (FileNotFoundError, NotADirectoryError, struct.error):
+        except FileNotFoundError, NotADirectoryError, struct.error:
             return ControlFile()
         token = "".join(filter(str.isalnum, read_text(self.data / DECLARATION_FILE)[:32]))
         return ControlFile(

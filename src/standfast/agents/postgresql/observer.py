@@ -11,7 +11,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 
 from msgspec import json
 from msgspec.structs import replace
@@ -57,12 +57,14 @@ class Observer(socketserver.ThreadingUnixStreamServer):
         with open_socket_path(directory) as path:
             super().__init__(path, socketserver.BaseRequestHandler)
 
-    def finish_request(self, request: Any, _address: object) -> None:  # type: ignore[explicit-override]
+    @override
+    def finish_request(self, request: Any, _address: object) -> None:
         """Serve one connection, unless the agent has given up on it."""
         with suppress(OSError, UnreadableError):
             self._answer_request(request)
 
-    def service_actions(self) -> None:  # type: ignore[explicit-override]
+    @override
+    def service_actions(self) -> None:
         """Close the expired connections to the server."""
         if self._pool:
             self._pool.close_expired_sessions()

@@ -9,7 +9,6 @@ import socket
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TypeVar
 
 from msgspec import Struct, json
 
@@ -20,8 +19,6 @@ VERSION = "2"  # the agent replaces an observer of another version
 GREETING = f"observer {VERSION}\n".encode()
 GREETING_S_MAX = 2.0
 MESSAGE_BYTES_MAX = 16 * 2**20
-
-_Answer = TypeVar("_Answer")
 
 
 class Query(Struct, frozen=True, tag=True):
@@ -86,7 +83,7 @@ class ObserverClient:
         """Return what the observer has found. That needs neither the server nor its disk."""
         return self._exchange(GetFindings(nodes, is_primary), Findings, GREETING_S_MAX)
 
-    def _exchange(self, request: Struct, kind: type[_Answer], limit_s: float) -> _Answer | None:
+    def _exchange[Answer](self, request: Struct, kind: type[Answer], limit_s: float) -> Answer | None:
         if self.has_timed_out:
             return None
         with (
@@ -100,7 +97,7 @@ class ObserverClient:
                     peer.settimeout(limit_s)
                     peer.sendall(json.encode(request) + b"\n", socket.MSG_NOSIGNAL)
                     return from_json(lines.readline(MESSAGE_BYTES_MAX), kind, bytes_max=MESSAGE_BYTES_MAX)
-            except (TimeoutError, BlockingIOError):  # the latter: its queue of connections is full
+            except TimeoutError, BlockingIOError:  # the latter: its queue of connections is full
                 self.has_timed_out = True
         return None
 

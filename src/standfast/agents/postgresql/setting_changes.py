@@ -146,7 +146,7 @@ def _check_settings(instance: Instance, wanted: Settings) -> None:
     if (ciphers := wanted.get("ssl_ciphers")) is not None:  # the rehearsal ends before TLS is set up
         try:
             ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).set_ciphers(ciphers)
-        except (ssl.SSLError, ValueError):
+        except ssl.SSLError, ValueError:
             raise OperationError(Exit.GENERIC, "ssl_ciphers selects no cipher; choose another") from None
     text = edit_values(read_text(instance.data / AUTOMATIC), wanted)
     needed_mb = _rehearse_start(instance, text)

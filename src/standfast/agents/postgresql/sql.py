@@ -14,7 +14,6 @@ import re
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TypeVar
 
 from standfast.agents.contract import Exit, OperationError, parameter
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text, update_file
@@ -67,7 +66,6 @@ _UNLOGGED = (
     " -c log_statement=none -c log_duration=off -c log_min_duration_statement=-1"
     " -c log_replication_commands=off -c log_disconnections=off"
 )
-_Row = TypeVar("_Row")
 
 
 def quote_value(value: object) -> str:
@@ -182,9 +180,9 @@ def repair_agent_role(instance: Instance) -> None:
         (instance.work / _LOGIN).unlink(missing_ok=True)
 
 
-def query_row(
-    instance: Instance, select: str, kind: type[_Row], conninfo: str = "", bytes_max: int = JSON_BYTES_MAX
-) -> _Row:
+def query_row[Row](
+    instance: Instance, select: str, kind: type[Row], conninfo: str = "", bytes_max: int = JSON_BYTES_MAX
+) -> Row:
     """Return the only row of a query as a record."""
     text = query(instance, f"select to_jsonb(r) from ({select}) r", conninfo=conninfo)
     return from_json(text, kind, bytes_max=bytes_max)

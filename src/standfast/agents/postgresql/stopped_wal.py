@@ -106,5 +106,5 @@ def _read_wal_field(
         with (instance.data / "pg_wal" / name).open("rb") as segment:
             segment.seek(position % layout.segment_bytes)
             return int(field.unpack(segment.read(field.size))[0])
-    except (FileNotFoundError, struct.error):
+    except FileNotFoundError, struct.error:
         return 0

@@ -10,7 +10,7 @@ import pwd
 import stat
 from collections.abc import Callable, Hashable
 from pathlib import Path
-from typing import TypeVar, cast
+from typing import cast
 
 from standfast.agents.contract import OperationError
 from standfast.conf.agent_traits import OCF_FILE_SYSTEM, Trait, select_builtin_types
@@ -38,7 +38,6 @@ Account = pwd.struct_passwd | None
 COPY_REMEDY = "copy it from a node that has it"
 SYSTEM_DIRECTORIES = ("/etc/", "/usr/", "/bin/", "/sbin/", "/lib/")
 
-_T = TypeVar("_T")
 _LINKS_MAX = 40
 _PROGRAM_DIRECTORIES = frozenset(("bin", "sbin", "init.d"))  # any other empty one may be a mount point
 # Steps that prepare a start, and may write configuration files. The last two stand for parts of a unit.
@@ -60,12 +59,12 @@ class Batch:
         points = {*request.mount_points, *map(get_mount_point, resources)}
         self._mount_points = {os.path.normpath(point) for point in points if point.startswith("/")} - {"/"}
 
-    def look_up(self, function: Callable[..., _T], *arguments: Hashable) -> _T:
+    def look_up[T](self, function: Callable[..., T], *arguments: Hashable) -> T:
         """Return the result of a function, which is called once for these arguments."""
         key = (function, arguments)
         if key not in self._results:
             self._results[key] = function(*arguments)
-        return cast("_T", self._results[key])
+        return cast("T", self._results[key])
 
     def find_cluster_mount(
         self, path: str, aliases: frozenset[str] = frozenset(), ignored: frozenset[str] = frozenset()
@@ -202,7 +201,7 @@ class Inspection:
             return 0
         try:
             return Path(path).stat().st_mode
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             target = _read_link(path)
             cause = f"{path} is a link to {target}, which is missing" if target else f"{path} is missing"
             self.report_fault(cause, remedy, self.find_path_provider(path, is_program=is_program))

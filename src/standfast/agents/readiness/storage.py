@@ -88,7 +88,7 @@ def is_file_server_responding(host: str, kind: str, options: str) -> bool:
         if kind != "cifs":
             return nfs_common.is_nfs_responding(server=(host, port))
         socket.create_connection((host, port), nfs_common.ANSWER_S_MAX).close()
-    except (OSError, OverflowError):
+    except OSError, OverflowError:
         return False
     return True
 

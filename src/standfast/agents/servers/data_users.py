@@ -217,7 +217,7 @@ def _resolve_proc_link(link: Path, kind: int) -> str:
 def _read_recorded_files(env: Mapping[str, str]) -> tuple[ProcessFiles, ...]:
     try:
         note = from_json(_locate_data_record(env).read_bytes(), _NOTES, bytes_max=_NOTE_BYTES_MAX)
-    except (OSError, UnreadableError):
+    except OSError, UnreadableError:
         return ()
     return note.works if note.source == _build_command_fingerprint(env) else ()
 

@@ -192,7 +192,7 @@ def _read_recorded_signature(env: Mapping[str, str]) -> ProcessSignature | None:
         return from_json(
             _locate_signature_record(env).read_bytes(), ProcessSignature, bytes_max=_NOTE_BYTES_MAX
         )
-    except (OSError, UnreadableError):
+    except OSError, UnreadableError:
         return None
 
 

@@ -62,7 +62,7 @@ def require_executable_file(env: Mapping[str, str]) -> None:
     text = parameter(env, "file")
     try:
         found = Path(text).stat()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         remedy = _suggest_script_remedy(text, env.get(PREFIX_VARIABLE, ""))
         raise OperationError(Exit.NOT_INSTALLED, f"{text} does not exist on this node; {remedy}") from None
     except OSError as error:

@@ -216,7 +216,7 @@ def _write_process_record(env: Mapping[str, str], pids: Collection[int]) -> None
 def _read_process_record(env: Mapping[str, str]) -> list[RecordedProcess]:
     try:
         lines = [line.split() for line in contract.locate_process_record(env).read_text().splitlines()]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []
     return [
         RecordedProcess(int(words[0]), words[1], words[2])

@@ -85,7 +85,7 @@ def find_main_pid(env: Mapping[str, str]) -> int | None:
     """Return the PID of the resource's main process, or None if it is not running."""
     try:
         number, start = locate_process_record(env).read_text().split()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return int(number) if number.isdigit() and read_start_time(int(number)) == start else None
 

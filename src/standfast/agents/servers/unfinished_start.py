@@ -62,7 +62,7 @@ def find_start_processes(env: Mapping[str, str]) -> set[int]:
         return set(
             list_process_tree(*(int(pid) for pid, _, start in lines if read_start_time(int(pid)) == start))
         )
-    except (FileNotFoundError, NotADirectoryError, ValueError):
+    except FileNotFoundError, NotADirectoryError, ValueError:
         return set()
 
 

@@ -109,7 +109,7 @@ def apply_limits(limits: Iterable[Limit]) -> None:
     for kind, soft, hard in limits:
         try:
             resource.setrlimit(kind, (soft, hard))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             _, highest = resource.getrlimit(kind)
             resource.setrlimit(kind, (min(soft, highest, key=get_limit_sort_key), highest))
 

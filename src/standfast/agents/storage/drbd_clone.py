@@ -40,7 +40,7 @@ def _find_clones(resource: str, running_trees: Path) -> Iterator[ServiceName]:
     for path in running_trees.glob("*.json"):
         try:
             tree = from_json(path.read_bytes(), _RunningTree, bytes_max=REPORT_BYTES_MAX)
-        except (OSError, UnreadableError):
+        except OSError, UnreadableError:
             continue
         for node in iter_subtree(tree.root):
             if node.type == LINBIT_AGENT and node.get(RESOURCE_PARAMETERS[LINBIT_AGENT]) == resource:

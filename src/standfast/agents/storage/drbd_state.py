@@ -146,7 +146,7 @@ def read_config(name: str) -> DrbdConfig:
     ended = run_program(("drbdadm", "dump-xml", name), package=PACKAGE)
     try:
         return next(iter(parse_config(ended.stdout).values()))
-    except (UnreadableError, StopIteration):
+    except UnreadableError, StopIteration:
         text = f'DRBD has no resource "{name}" on this node: {summarize_failure(ended)}; see /etc/drbd.d'
         raise OperationError(Exit.NOT_CONFIGURED, text) from None
 

@@ -127,7 +127,7 @@ def _remove_saved_export(env: Mapping[str, str], export: _Export, out: TextIO) -
             if rest := omit_saved_export(read_saved_targets(path), export.target, export.backstore.name):
                 replace_file_durably(path.resolve(), rest)
                 contract.log_line(out, f"removed target {export.target} from {path}")
-        except (FileNotFoundError, UnreadableError):
+        except FileNotFoundError, UnreadableError:
             continue  # then nothing is restored either
         except OSError as error:
             contract.warn(

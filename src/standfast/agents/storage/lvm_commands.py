@@ -98,7 +98,7 @@ def _read_exported_devices(cluster_conf: Path) -> dict[str, str]:
     """Return the device of each export by its target; nothing if the file cannot be read, as outside a cluster."""
     try:
         root = parse(str(cluster_conf), read_file(cluster_conf, BYTES_MAX)).root
-    except (OSError, ConfError):
+    except OSError, ConfError:
         return {}
     exports = (read_values(element) for element in list_rm_elements(root) if element.name.lower() == EXPORT)
     return {values["target"]: values.get("device", "") for values in exports if "target" in values}

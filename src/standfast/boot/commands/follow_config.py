@@ -75,7 +75,7 @@ def main(args: Invocation, paths: BootPaths) -> int:
 def _read_offered_decisions(versions: Path) -> BootDecisions | None:
     try:
         return decode_boot_decisions(read_file(versions / DECISIONS_OFFER_NAME))
-    except (FileNotFoundError, UnreadableError):
+    except FileNotFoundError, UnreadableError:
         return None
 
 

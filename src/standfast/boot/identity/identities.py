@@ -110,7 +110,7 @@ def _digest_identity_inputs(secret: str, image: int, packed: bytes) -> str:
 def _read_identity_record(paths: BootPaths, node: BootNode) -> _IdentityRecord:
     try:
         return read_typed_json(Path(paths.identity_digests_dir, node.name), _IdentityRecord)
-    except (OSError, UnreadableError):
+    except OSError, UnreadableError:
         return _IdentityRecord("", 0)
 
 

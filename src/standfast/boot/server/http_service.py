@@ -10,6 +10,7 @@ from collections.abc import Callable
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from typing import override
 from urllib.parse import parse_qsl, urlsplit
 
 from msgspec import Struct
@@ -40,7 +41,8 @@ def listen(address: tuple[str, int], answers: RequestHandlers) -> ThreadingHTTPS
 class _HttpServer(ThreadingHTTPServer):
     daemon_threads = True
 
-    def handle_error(  # type: ignore[explicit-override]  # Python 3.12 has it
+    @override
+    def handle_error(
         self, request: socket.socket | tuple[bytes, socket.socket], client_address: object
     ) -> None:
         """Ignore clients that disconnect before the response."""
@@ -55,7 +57,8 @@ class _Handler(BaseHTTPRequestHandler):
     server_version = "standfast-boot"
     sys_version = ""
 
-    def log_message(self, *_: object) -> None:  # type: ignore[explicit-override]
+    @override
+    def log_message(self, *_: object) -> None:
         """Disable the access log; the handlers log what matters."""
 
     def do_POST(self) -> None:

@@ -101,7 +101,7 @@ def _is_active(args: Invocation, document: Document, ask: DaemonRequestSender) -
     paths = paths_under(args.environ.get(PREFIX_VARIABLE, ""))
     try:
         active = parse(paths.cluster_conf, read_running_conf(partial(ask, timeout_s=ANSWER_S_MAX), paths))
-    except (StandfastError, OSError):
+    except StandfastError, OSError:
         return False  # the request for a plan reports any problem
     return get_config_version(active) == get_config_version(document) and has_same_content(active, document)
 

@@ -138,7 +138,7 @@ def _read_value(args: Invocation, key: str, source: str) -> str:
             text = args.stdin.readline(VALUE_BYTES_MAX + 1) if args.stdin else ""
     except OSError as error:
         raise make_edit_error(f"{where}: {error.strerror}") from error
-    except (UnicodeError, EOFError):
+    except UnicodeError, EOFError:
         text = ""
     value = text.removeprefix("\ufeff").rstrip("\r\n")
     if len(value.splitlines()) != 1 or len(text.encode(errors="replace")) > VALUE_BYTES_MAX:

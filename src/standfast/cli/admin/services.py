@@ -60,7 +60,7 @@ class Definition(Struct, frozen=True):
 
     type: str
     settings: dict[str, str]
-    children: list["Definition"]
+    children: list[Definition]
 
 
 class ServiceSummary(Struct, frozen=True):

@@ -10,7 +10,7 @@ from standfast.command_line.declaration import Argument, Command, Invocation, Op
 from standfast.conf.edit.fence_edits import FenceDeviceSpec
 from standfast.conf.syntax.document import Document
 from standfast.operations.cluster.add_node import AddNode, ReplaceNode
-from standfast.operations.cluster.context import ClusterOperation, Plan
+from standfast.operations.cluster.context import ClusterOperation, ClusterPlan
 from standfast.operations.cluster.node_list import make_removal
 from standfast.operations.cluster.remove_node import RemoveNode
 from standfast.operations.cluster.shell_transport import parse_node_name
@@ -84,7 +84,7 @@ def remove_node(args: Invocation) -> int:
     return _change_nodes(args, RemoveNode(node=args.node, may_stop=bool(args.full_stop)))
 
 
-def _change_nodes(args: Invocation, operation: ClusterOperation[Plan]) -> int:
+def _change_nodes[Plan: ClusterPlan](args: Invocation, operation: ClusterOperation[Plan]) -> int:
     def work(run: CommandRun) -> str:
         run.finish_interrupted_change()
         return run.perform(operation)

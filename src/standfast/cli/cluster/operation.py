@@ -16,7 +16,7 @@ from standfast.command_line.interruption import interrupt_on_termination
 from standfast.command_line.predicted_losses import accept_losses, require_force
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import INTERRUPTED
-from standfast.operations.cluster.context import ClusterContext, ClusterOperation, Plan
+from standfast.operations.cluster.context import ClusterContext, ClusterOperation, ClusterPlan
 from standfast.operations.cluster.coordinator import LocalCoordinator
 from standfast.operations.cluster.live_change import finish_interrupted_change
 from standfast.operations.cluster.provisioning import wait_for_members
@@ -136,7 +136,7 @@ class CommandRun:
         self.result.changed = not self.args.dry_run and finish_interrupted_change(self.context)
         return self.result.changed
 
-    def perform(self, operation: ClusterOperation[Plan]) -> str:
+    def perform[Plan: ClusterPlan](self, operation: ClusterOperation[Plan]) -> str:
         """Plan an operation, execute it once it is approved, and return its summary. Raises StandfastError."""
         plan = operation.plan(self.context)
         self.result.diff = plan.diff
@@ -167,7 +167,7 @@ class CommandRun:
         wait_for_members(self.context, members, list_pending)
 
 
-def run_operation(args: Invocation, operation: ClusterOperation[Plan]) -> int:
+def run_operation[Plan: ClusterPlan](args: Invocation, operation: ClusterOperation[Plan]) -> int:
     """Perform an operation, print its result and return the exit status."""
     return run_command(args, lambda run: run.perform(operation))
 

@@ -49,7 +49,7 @@ def _fetch_from_daemon(args: Invocation) -> bytes:
 
     try:
         return open_archive(args.environ, timeout_s=ANSWER_S_MAX).read(LOCAL_FILE).data
-    except (OSError, StandfastError):
+    except OSError, StandfastError:
         return b""
 
 

@@ -83,5 +83,5 @@ def query_agent_metadata(name: str, environ: Mapping[str, str]) -> AgentMetadata
     program = facts.find_fence_agent(name, facts.build_search_path(environ))
     try:
         return None if program is None else facts.describe_fence_agent(program, environ)
-    except (OSError, subprocess.TimeoutExpired, AgentMetadataError):
+    except OSError, subprocess.TimeoutExpired, AgentMetadataError:
         return None

@@ -82,7 +82,7 @@ def _find_saved_targets(cluster: Cluster, root: Path) -> Iterator[DeviceConflict
     for name in SAVED_TARGETS if exported and units else ():
         try:
             saved = parse_saved_targets(read_saved_targets(root / name))
-        except (OSError, UnreadableError):
+        except OSError, UnreadableError:
             continue  # then the unit restores nothing either
         for target in sorted(exported & saved):
             yield DeviceConflict(

@@ -48,7 +48,7 @@ def check_drbd(
         configs = parse_config(ended.stdout)
     except FileNotFoundError:
         return  # the check of cluster.conf reports a missing drbdadm
-    except (OSError, subprocess.TimeoutExpired, UnreadableError):
+    except OSError, subprocess.TimeoutExpired, UnreadableError:
         if names:
             yield Finding(Grade.WARNING, "drbd", "its configuration cannot be read", "see: drbdadm dump")
         return

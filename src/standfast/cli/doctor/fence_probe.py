@@ -94,7 +94,7 @@ def _load_agent_metadata(name: str, environ: Mapping[str, str]) -> AgentMetadata
     program = find_fence_agent(name, build_search_path(environ))
     try:
         return None if program is None else describe_fence_agent(program, environ)
-    except (OSError, subprocess.TimeoutExpired, AgentMetadataError):
+    except OSError, subprocess.TimeoutExpired, AgentMetadataError:
         return None
 
 

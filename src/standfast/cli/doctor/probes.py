@@ -208,7 +208,7 @@ def _probe_path_mtu(path: str, nodeid: int) -> tuple[MtuProblem, ...]:
             timeout_s=MTU_PROBE_S_MAX,
         )
         return json.decode(done.stdout, type=tuple[MtuProblem, ...]) if done.returncode == 0 else ()
-    except (OSError, subprocess.TimeoutExpired, DecodeError):
+    except OSError, subprocess.TimeoutExpired, DecodeError:
         return ()
 
 
@@ -216,7 +216,7 @@ def _resolve_name(name: str) -> str:
     """Resolve a name in a subprocess, so that a slow name server can be timed out."""
     try:
         done = run_program(("getent", "ahosts", name), timeout_s=NAME_S_MAX)
-    except (OSError, ValueError, subprocess.TimeoutExpired):
+    except OSError, ValueError, subprocess.TimeoutExpired:
         return ""
     return done.stdout.split()[0] if done.returncode == 0 and done.stdout else ""
 

@@ -40,7 +40,7 @@ def _read_samba_settings(config: str) -> dict[str, str]:
     words = ("testparm", "--suppress-prompt", "--section-name=global", "--verbose", "--", config)
     try:
         told = run_program(words, timeout_s=ANSWER_S_MAX)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return {}
     pairs = (line.partition("=") for line in told.stdout.splitlines())
     return {name.strip(): value.strip() for name, _, value in pairs}

@@ -184,7 +184,7 @@ def _format_time(at_s: int) -> str:
         return "-"
     try:
         return strftime("%Y-%m-%d %H:%M:%S", localtime(at_s))
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         return str(at_s)
 
 

@@ -161,5 +161,5 @@ def _format_time(at_ms: int) -> str:
     seconds, milliseconds = divmod(at_ms, 1000)
     try:
         return f"{strftime('%Y-%m-%d %H:%M:%S', localtime(seconds))}.{milliseconds:03d}"
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         return f"{at_ms} ms"

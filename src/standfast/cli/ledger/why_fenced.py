@@ -1,7 +1,6 @@
 """standfast why --node: shows a node's state and its last fencing, with each attempt and the timing."""
 
 from collections.abc import Sequence
-from typing import TypeVar
 
 from msgspec import json
 from msgspec.structs import replace
@@ -28,8 +27,6 @@ from standfast.wire.control.fencing import FenceRecord, VictimReport
 from standfast.wire.ledger import Gap, LedgerLine
 
 PROGRAM = "standfast why --node"
-
-Loss = TypeVar("Loss", FenceRecord, VictimReport)
 
 
 @Command(
@@ -105,7 +102,9 @@ def main(
     return 1 if is_alone else 0
 
 
-def _backdate_last_contact(loss: Loss, node: str, lines: Sequence[LedgerLine]) -> Loss:
+def _backdate_last_contact[Loss: (FenceRecord, VictimReport)](
+    loss: Loss, node: str, lines: Sequence[LedgerLine]
+) -> Loss:
     """Move `heard_s` back by the failure detection time that the ledger recorded for this loss."""
     for line in reversed(lines) if is_last_contact_detection_time(loss) else ():
         is_near = abs(line.at_ms - loss.since_s * 1000) < SAME_LOSS_MS

@@ -92,7 +92,7 @@ def read_last_definition(environ: Mapping[str, str], deletion: DeletedServiceErr
         return ""
     try:
         document = redact_document(parse("cluster.conf", open_archive(environ).read(deletion.version).data))
-    except (OSError, StandfastError):
+    except OSError, StandfastError:
         return ""
     for group, clone in iter_services_with_clones(document.root.get_section("rm")):
         if f"{group.name}:{service_name(group)}" == deletion.service:

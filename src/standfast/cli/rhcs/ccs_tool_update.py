@@ -251,6 +251,6 @@ def _describe_members(status: Status) -> Iterator[str]:
 def _resolve_address(name: str) -> tuple[str, str]:
     try:
         family, _, _, _, address = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)[0]
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return "unknown", "unknown"
     return ("ipv6" if family == socket.AF_INET6 else "ipv4"), str(address[0])

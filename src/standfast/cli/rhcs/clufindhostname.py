@@ -35,14 +35,14 @@ def _reverse_lookup_address(address: str) -> str | None:
     try:
         socket.inet_pton(family, address)
         return socket.getnameinfo((address, 0), socket.NI_NAMEREQD)[0]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 
 def _resolve_canonical_name(name: str) -> str | None:
     try:
         found = socket.getaddrinfo(name, None, family=socket.AF_INET, flags=socket.AI_CANONNAME)
-    except (OSError, ValueError):  # a name with a NUL, or one that no encoding takes
+    except OSError, ValueError:  # a name with a NUL, or one that no encoding takes
         return None
     return found[0][3] or None
 

@@ -98,7 +98,7 @@ def format_ctime(unix_s: float) -> str:
     """Return a Unix time as ctime(3) writes it, without the newline; a time beyond the calendar stays a number."""
     try:
         return ctime(unix_s)
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         return str(unix_s)
 
 

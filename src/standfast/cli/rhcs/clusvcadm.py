@@ -275,7 +275,9 @@ def _describe_unknown_member(name: str, members: Sequence[str]) -> str:
     # Differs from rgmanager: a single closest match is shown and not used, because the guess could move a service
     # to a node that nobody named.
     said = f"'{name}' not in membership list\n"
-    lengths = {member: sum(takewhile(bool, map(eq, name, member))) for member in members}  # common prefixes
+    lengths = {
+        member: sum(takewhile(bool, map(eq, name, member, strict=False))) for member in members
+    }  # common prefixes
     longest = max(lengths.values(), default=0)
     closest = [member for member, length in lengths.items() if length == longest > 0]
     if not closest:

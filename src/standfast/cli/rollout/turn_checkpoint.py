@@ -41,7 +41,7 @@ def read_checkpoint(path: Path) -> TurnCheckpoint:
     try:
         with path.open("rb") as file:
             return from_json(file.read(NOTE_BYTES_MAX + 1), TurnCheckpoint, bytes_max=NOTE_BYTES_MAX)
-    except (OSError, UnreadableError):
+    except OSError, UnreadableError:
         return TurnCheckpoint(id="")
 
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
-from typing import TypeVar
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -20,9 +19,6 @@ from standfast.operations.operation import Context, Operation, Reporter
 from standfast.operations.services.service_operation import STATUS_S_MAX
 from standfast.text import replace_unprintable
 from standfast.wire.control.protocol import GetStatus, Move
-
-Plan = TypeVar("Plan")
-Result = TypeVar("Result")
 
 DRY_RUN = Option("-n, --dry-run", "Show the effect on services, and change nothing")
 CHANGE_NOTHING = Option("-n, --dry-run", "Show what would be done, and change nothing")
@@ -73,7 +69,7 @@ class _ReporterAboveLine(Struct, frozen=True):
             self.reporter.warn(text)
 
 
-def run_operation(
+def run_operation[Plan, Result](
     args: Invocation,
     operation: Operation[Plan, Result],
     *,

@@ -96,7 +96,7 @@ def format_short_time(at_s: int, now_s: int) -> str:
     try:
         today = format_local_time(now_s * 1000).partition(" ")[0]
         return format_local_time(at_s * 1000).removeprefix(f"{today} ")
-    except (OverflowError, ValueError, OSError):  # beyond the calendar
+    except OverflowError, ValueError, OSError:  # beyond the calendar
         return str(at_s)
 
 

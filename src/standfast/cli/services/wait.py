@@ -121,7 +121,7 @@ def track_services(
     must_exist: Collection[str] = (),
     is_quiet: bool = False,
     ask: DaemonRequestSender | None = None,
-) -> "SettleTracker":
+) -> SettleTracker:
     """Wait up to --timeout for `services` (such as "service:web"; None means all). Progress goes to standard error."""
     ask = ask or make_daemon_client(args.environ)
     deadline = monotonic() + args.values.get("timeout", DEFAULT_TIMEOUT_S)

@@ -102,7 +102,7 @@ def _identify_from_files(environ: Mapping[str, str], trouble: str) -> NodeIdenti
         last = decode_answer(read_file(str(Path(paths.run_dir, LAST_STATUS)), LINE_BYTES_MAX))
         if isinstance(last, Status):
             return _identify_from_status(last, trouble)
-    except (OSError, UnreadableError):
+    except OSError, UnreadableError:
         pass  # the daemon exited cleanly or never ran
     try:
         found = parse_or_report(read_file(paths.cluster_conf, BYTES_MAX))

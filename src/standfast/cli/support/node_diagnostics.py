@@ -126,7 +126,7 @@ def _find_daemon_stderr_file(prefix: str) -> Path | None:
     try:
         pid = Path(paths_under(prefix).run_dir, "daemon.lock").read_text().split()[0]
         path = Path(f"/proc/{int(pid)}/fd/2").readlink()
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return None
     return path if path.is_file() else None
 
@@ -192,7 +192,7 @@ def _redact_line(line: str, hide: Redactor) -> str:
         return line  # fast path for the common case
     try:
         return redact_json_line(line.encode(), hide).decode()
-    except (DecodeError, RecursionError):
+    except DecodeError, RecursionError:
         return hide(line)
 
 

@@ -72,6 +72,6 @@ def _run_password_command(source: str, environ: Mapping[str, str]) -> str:
     path = f"{environ.get('PATH', '')}{os.pathsep}{SYSTEM_PATH}"
     try:
         done = run_binary_program(shlex.split(source), cwd="/", env={"PATH": path}, timeout_s=PASSWORD_S_MAX)
-    except (OSError, ValueError, subprocess.TimeoutExpired):
+    except OSError, ValueError, subprocess.TimeoutExpired:
         return ""
     return done.stdout.decode(errors="replace").rstrip() if done.returncode == 0 else ""

@@ -49,7 +49,7 @@ class RecordCopyProcess:
             )
         self._given = "\n".join(sorted(secrets)).encode(errors="replace")
 
-    def __enter__(self) -> "RecordCopyProcess":
+    def __enter__(self) -> RecordCopyProcess:
         """Pass the secrets to redact to the subprocess."""
         assert self._process.stdin is not None
         try:
@@ -97,5 +97,5 @@ def has_secret(file: Path, secrets: Collection[str]) -> bool:
     try:
         with gzip.open(file, "rb") as lines:
             return any(form in line for line in lines for form in forms)
-    except (EOFError, zlib.error):
+    except EOFError, zlib.error:
         return True

@@ -81,7 +81,7 @@ def run(prefix: Path, command: list[str], typed: str = "") -> subprocess.Complet
     )
 
 
-def start(prefix: Path, command: list[str], **streams: int) -> "subprocess.Popen[str]":
+def start(prefix: Path, command: list[str], **streams: int) -> subprocess.Popen[str]:
     return subprocess.Popen(command, env=environment(prefix), text=True, **streams)  # type: ignore[call-overload, no-any-return]
 
 

@@ -46,7 +46,7 @@ class HeartbeatRecord(Struct, frozen=True, kw_only=True):
     at_ms: int  # Unix time
     ended: bool = False  # a clean exit: the record does not show when the machine went down
     node: str = ""
-    others: tuple["HeartbeatRecord", ...] = ()
+    others: tuple[HeartbeatRecord, ...] = ()
 
 
 def create_heartbeat_record(me: Identity, last: HeartbeatRecord | None) -> HeartbeatRecord:

@@ -5,7 +5,6 @@ It calls the real `decide`, `apply` and `reconcile`, and has no placement policy
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from itertools import groupby, islice
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -63,7 +62,6 @@ from standfast.wire.attributes import NodeAttribute
 ROUNDS_MAX = 10_000  # rounds over all nodes; a cluster that needs more never settles
 BATCH = 100  # services are processed in batches of this size, to avoid copying all records for each one
 
-T = TypeVar("T")
 
 FenceDurationEstimator = Callable[[NodeId], int | None]
 """Returns the milliseconds needed to fence a node, or None if it cannot be fenced."""
@@ -219,7 +217,7 @@ class DryRunCluster:
         for entry in self._iterate_in_batches(nodeid, reports, _get_report_service):
             self.state = folding.apply_observation(self.state, entry, nodeid)
 
-    def _iterate_in_batches(
+    def _iterate_in_batches[T](
         self, nodeid: NodeId, items: Sequence[T], service_of: Callable[[T], ServiceName | None]
     ) -> Iterator[T]:
         """Yield all items. For speed, the state is narrowed to a batch's services while that batch is processed."""
@@ -235,7 +233,7 @@ class DryRunCluster:
                         nodeid, batch, [name for name in map(service_of, batch) if name]
                     )
 
-    def _narrow_state_to_batch(
+    def _narrow_state_to_batch[T](
         self, nodeid: NodeId, batch: Sequence[T], names: Sequence[ServiceName]
     ) -> Iterator[T]:
         records, works = self.state.services, self.works[nodeid].services

@@ -19,7 +19,7 @@ class Claim(Struct, frozen=True, kw_only=True, omit_defaults=True):
     ticket: tuple[int, int] | None = None  # the view in which it was queued or granted, and its place there
     token: int = 0
 
-    def conflicts_with(self, other: "Claim") -> bool:
+    def conflicts_with(self, other: Claim) -> bool:
         """Return True if two claims on the same lock cannot hold it together."""
         return not (self.shared and other.shared)
 

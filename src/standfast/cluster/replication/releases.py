@@ -7,7 +7,7 @@ How to add a field: docs/dev/development.md.
 """
 
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import NODEFAULT, Struct, json, to_builtins
 from msgspec.structs import FieldInfo, fields, replace
@@ -382,7 +382,6 @@ An earlier release cannot read them, except inside a field that it drops. None i
 """
 
 _LAST_FIELD_VERSION = max(FIELDS_SINCE.values())
-_Record = TypeVar("_Record", bound=Struct)
 
 
 def get_min_protocol_for_type(record: Struct) -> int:
@@ -408,7 +407,7 @@ def encode_for_protocol(part: object, protocol: int, *, lossless: bool = False) 
     return json.encode(plain)
 
 
-def reset_newer_protocol_fields(record: _Record, protocol: int) -> _Record:
+def reset_newer_protocol_fields[Record: Struct](record: Record, protocol: int) -> Record:
     """Return the record with defaults in all fields, at any depth, that were added after this protocol version."""
     if protocol >= _LAST_FIELD_VERSION:
         return record

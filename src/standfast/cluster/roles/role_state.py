@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection
 from functools import wraps
-from typing import Concatenate, ParamSpec
+from typing import Concatenate
 
 from msgspec.structs import replace
 
@@ -36,8 +36,7 @@ from standfast.wire.protocol_versions import (
 )
 from standfast.wire.reasons import Reason, ReasonCode
 
-_Arguments = ParamSpec("_Arguments")
-_Apply = Callable[Concatenate[ClusterState, _Arguments], ClusterState]
+type _Apply[**Arguments] = Callable[Concatenate[ClusterState, Arguments], ClusterState]
 _UP = (ServiceState.STARTING, ServiceState.STARTED)
 _DOWN = (ServiceState.STOPPING, ServiceState.STOPPED, ServiceState.RECOVERING, ServiceState.DISABLED)
 
@@ -47,12 +46,12 @@ def find_barrier(state: ClusterState, instance: ServiceName) -> NotifyBarrier | 
     return state.notifications.get(get_configured_name(instance)) if state.notifications else None
 
 
-def updates_roles(apply: _Apply[_Arguments]) -> _Apply[_Arguments]:
+def updates_roles[**Arguments](apply: _Apply[Arguments]) -> _Apply[Arguments]:
     """Decorate the application of a log entry, so that the primaries and barriers follow what it has changed."""
 
     @wraps(apply)
     def apply_and_update(
-        before: ClusterState, /, *args: _Arguments.args, **kwargs: _Arguments.kwargs
+        before: ClusterState, /, *args: Arguments.args, **kwargs: Arguments.kwargs
     ) -> ClusterState:
         state = apply(before, *args, **kwargs)
         is_same = before.services is state.services and len(before.members) == len(state.members)

@@ -45,7 +45,6 @@ See docs/dev/decisions/durable-store.md for the alternatives and the costs.
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable
 from operator import attrgetter
-from typing import TypeVar
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -137,7 +136,6 @@ class StoreFile(Struct, frozen=True):
     records: Store
 
 
-T = TypeVar("T")
 _key = attrgetter("kind", "name")
 _kind = attrgetter("kind")
 
@@ -207,7 +205,7 @@ def decode_store(data: bytes) -> Store:
     return merge_stores([from_json(data, StoreFile, bytes_max=VALUE_BYTES_MAX).records]) if data else ()
 
 
-def decode_value(record: StoredRecord, kind: type[T]) -> T | None:
+def decode_value[T](record: StoredRecord, kind: type[T]) -> T | None:
     """Return a value that is stored as JSON; None if there is none, or if it is not of this type."""
     data = record.value.encode()
     try:

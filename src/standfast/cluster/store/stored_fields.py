@@ -176,7 +176,7 @@ def _decode_record(state: ClusterState, service: ServiceRecord, record: StoredRe
         stored = stored if state.protocol >= GUEST_DISKS_SINCE else replace(stored, disks=())
         stored = stored if state.protocol >= PROBATION_SINCE else end_probation(stored)
         return stored if state.protocol >= UNPROVEN_SINCE else replace(stored, is_unproven=False)
-    except (ValidationError, TypeError):
+    except ValidationError, TypeError:
         return None
 
 

@@ -1,7 +1,7 @@
 """The rules between services as a graph with source positions, and its cycles. Linear and without recursion."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from standfast.conf.checks.findings import Finding, cite_line, error
 from standfast.conf.model import Cluster, Service
@@ -19,7 +19,8 @@ class Subject(NamedTuple):
     service: str
     is_primary: bool = False
 
-    def __str__(self) -> str:  # type: ignore[explicit-override]
+    @override
+    def __str__(self) -> str:
         name = self.service.removeprefix("service:")
         return f"the primary of {name}" if self.is_primary else name
 

@@ -177,7 +177,7 @@ def parse_disks(devices: str, uuids: str) -> tuple[FenceDisk, ...]:
         )
     if min(len(set(paths)), len(set(ids))) < len(paths):
         raise ValueError("a disk is listed twice; use different disks")
-    return tuple(map(FenceDisk, paths, ids))
+    return tuple(map(FenceDisk, paths, ids, strict=False))
 
 
 def explain_unsafe_lease(cluster: Cluster) -> str:

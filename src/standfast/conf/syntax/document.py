@@ -41,7 +41,7 @@ class ElementSpan(Struct, frozen=True, gc=False):
     tail: int
     end: int
     head: str = ""
-    joined: tuple["ElementSpan", ...] = ()
+    joined: tuple[ElementSpan, ...] = ()
 
     @property
     def attributes(self) -> tuple[AttributeSpan, ...]:
@@ -95,7 +95,7 @@ class Element(Struct, frozen=True, tag=True, kw_only=True, gc=False):
 
     name: str
     attributes: Arguments = ()
-    children: tuple["Element | Comment | Instruction | Text", ...] = ()
+    children: tuple[Element | Comment | Instruction | Text, ...] = ()
     place: ElementSpan | None = None
 
     @property
@@ -120,7 +120,7 @@ class Element(Struct, frozen=True, tag=True, kw_only=True, gc=False):
                 return value
         return None
 
-    def elements(self, *names: str) -> tuple["Element", ...]:
+    def elements(self, *names: str) -> tuple[Element, ...]:
         """The child elements of these names, or all of them, in document order."""
         if not self.children:
             return ()
@@ -130,15 +130,15 @@ class Element(Struct, frozen=True, tag=True, kw_only=True, gc=False):
             )
         return tuple([child for child in self.children if isinstance(child, Element)])
 
-    def find_child(self, name: str) -> "Element | None":
+    def find_child(self, name: str) -> Element | None:
         """The first child element of this name."""
         return next(iter(self.elements(name)), None)
 
-    def get_section(self, name: str) -> "Element":
+    def get_section(self, name: str) -> Element:
         """Return the first child element of this name, or an empty one, in which every setting is unset."""
         return self.find_child(name) or Element(name=name)
 
-    def find_all(self, *path: str) -> tuple["Element", ...]:
+    def find_all(self, *path: str) -> tuple[Element, ...]:
         """Return all elements at a path below this one, in document order."""
         found: tuple[Element, ...] = (self,)
         for name in path:

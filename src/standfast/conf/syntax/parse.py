@@ -120,7 +120,7 @@ class Outline:
         """The attribute's value, None where it is not written."""
         return self._node.get(name)
 
-    def elements(self) -> tuple["Outline", ...]:
+    def elements(self) -> tuple[Outline, ...]:
         """The child elements, in document order."""
         return tuple(map(Outline, filter(_is_element, self._node)))
 

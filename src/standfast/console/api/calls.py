@@ -1,7 +1,7 @@
 """Builds REST API endpoints from functions, with JSON request and response bodies."""
 
 from collections.abc import Awaitable, Callable
-from typing import Any, Literal, TypeVar, get_type_hints
+from typing import Any, Literal, get_type_hints
 
 from msgspec import Struct, json
 from starlette.responses import Response
@@ -13,8 +13,6 @@ from standfast.console.web.endpoint import Endpoint, EndpointDocumentation, Quer
 from standfast.console.web.request_context import RequestContext
 from standfast.wire.management.ricci import Right
 
-Handler = TypeVar("Handler", bound=Callable[..., Awaitable[object]])
-
 
 @pin_released_name("Nothing")
 class EmptyBody(Struct, frozen=True, forbid_unknown_fields=True):
@@ -24,7 +22,7 @@ class EmptyBody(Struct, frozen=True, forbid_unknown_fields=True):
 class EndpointRegistry(list[Endpoint]):
     """The endpoints of one module, in the order of their registration."""
 
-    def route(
+    def route[Handler: Callable[..., Awaitable[object]]](
         self,
         method: Literal["GET", "POST"],
         path: str,

@@ -46,7 +46,7 @@ class ElementRow(Struct, frozen=True, kw_only=True):
     label: str
     attributes: tuple[str, ...]
     kinds: tuple[str, ...]
-    parts: tuple["ElementRow", ...]
+    parts: tuple[ElementRow, ...]
     is_fixed: bool
 
     @property

@@ -31,9 +31,9 @@ class ResourceRow(Struct, frozen=True, kw_only=True):
     attributes: tuple[str, ...]
     is_shared: bool = False
     ways: frozenset[MoveDirection] = frozenset()
-    rows: tuple["ResourceRow", ...] = ()
-    rules: tuple["ResourceRow", ...] = ()
-    clone: "ResourceRow | None" = None  # the <clone> around a service
+    rows: tuple[ResourceRow, ...] = ()
+    rules: tuple[ResourceRow, ...] = ()
+    clone: ResourceRow | None = None  # the <clone> around a service
 
     @property
     def name(self) -> str:

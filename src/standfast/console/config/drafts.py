@@ -43,14 +43,14 @@ class Draft(Struct, frozen=True, kw_only=True):
     comment: str = ""
     preferences: dict[str, int] = {}
 
-    def add_edit(self, text: str, step: str) -> "Draft":
+    def add_edit(self, text: str, step: str) -> Draft:
         """Return the draft after one more step."""
         if text == self.text:
             return self
         past = (*self.past, self.text)[-max(1, min(UNDONE_MAX, UNDONE_CHARS_MAX // len(self.text))) :]
         return replace(self, text=text, steps=(*self.steps, step), past=past)
 
-    def undo_last_edit(self) -> "Draft":
+    def undo_last_edit(self) -> Draft:
         """Return the draft without its last step, as far as that is still known."""
         if not self.past:
             return self

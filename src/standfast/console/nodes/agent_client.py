@@ -1,7 +1,5 @@
 """The calls that a multi-node operation sends to one paired node, each on a connection of its own."""
 
-from typing import TypeVar
-
 from msgspec import Struct
 
 from standfast.console.http_errors import NodeError
@@ -14,8 +12,6 @@ from standfast.wire.steps.node_steps import MESSAGE_BYTES_MAX
 ANSWER_S_MAX = 60.0
 SILENCE_S_MAX = 3600.0  # of a command without a timeout, such as one that waits for services to stop
 ALL_RIGHTS = frozenset(ricci.Right)  # the steps of an operation need more permissions than starting it does
-
-A = TypeVar("A")
 
 
 class AgentClient(Struct, frozen=True):
@@ -35,7 +31,7 @@ class AgentClient(Struct, frozen=True):
             raise NodeError(text, code="node-not-paired")
         return connection.greeting
 
-    async def request(self, call: ricci.Call, kind: type[A]) -> A:
+    async def request[A](self, call: ricci.Call, kind: type[A]) -> A:
         """Return the first answer of this kind to a call."""
         connection = await connect(self.identity, self.node.address, self.node.fingerprint)
         try:

@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import CancelledError, Future
 from threading import Event, Lock
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from msgspec import json
 
@@ -17,8 +17,6 @@ from standfast.console.nodes.legacy_steps import run_legacy_step
 from standfast.operations.cluster.transport import CommandOutput, NodeCommand
 from standfast.wire.management.ricci import ClusterFiles
 from standfast.wire.steps import node_steps
-
-T = TypeVar("T")
 
 CommandObserver = Callable[[str, NodeCommand, CommandOutput | None], Awaitable[None]]
 """Is told of a command on a node: with None when it begins, and with its output when it has ended."""
@@ -71,7 +69,7 @@ class AgentTransport:
         """Return a node's cluster.conf, or its archived `version`. Raises NodeError."""
         return self.await_on_loop(self._get_agent(node).read_files(version))
 
-    def await_on_loop(self, work: Coroutine[object, object, T]) -> T:
+    def await_on_loop[T](self, work: Coroutine[object, object, T]) -> T:
         """Run a coroutine on the event loop and return its result. Raises CancelledError after `close`."""
         with self._lock:
             if self._is_closed:

@@ -8,7 +8,6 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 from io import StringIO
 from pathlib import Path
-from typing import TypeVar
 
 from msgspec import Struct
 
@@ -24,8 +23,6 @@ ANSWER_BYTES_MAX = 8 * 1024 * 1024  # a cluster.conf, with room for its escapes
 OUTPUT_CHARS_MAX = 4 * 1024 * 1024  # of a command whose output the console reads itself
 _GOODBYE_S = 2.0
 _TEXT_CHARS_MAX = 500  # limit for a node's error messages
-
-A = TypeVar("A")
 
 
 @pin_released_name("Address")
@@ -101,7 +98,7 @@ class NodeConnection:
             if isinstance(answer, ricci.CommandExited | Acknowledged | ricci.Paired | ricci.ClusterFiles):
                 return
 
-    async def request(self, call: ricci.Call, kind: type[A], within_s: float) -> A:
+    async def request[A](self, call: ricci.Call, kind: type[A], within_s: float) -> A:
         """Return the one answer of a call; raises NodeError where it is of another kind."""
         async for answer in self.stream_responses(call, within_s):
             if isinstance(answer, kind):

@@ -2,7 +2,6 @@
 
 from asyncio import to_thread
 from time import gmtime, strftime
-from typing import TypeVar
 
 from msgspec import json
 from starlette.responses import Response
@@ -22,8 +21,6 @@ PERIODS = {"1h": "The last hour", "24h": "The last 24 hours", "7d": "The last 7 
 ANSWER_S_MAX = 600.0  # covers the time limits of all parts of a bundle
 OUTPUT_CHARS_MAX = 64 * 1024 * 1024  # an archive of 48 MiB, in Base64
 _ERROR_CHARS_MAX = 500
-
-T = TypeVar("T")
 
 
 async def show_downloads(visit: RequestContext) -> Response:
@@ -59,7 +56,7 @@ async def download_backup(visit: RequestContext) -> Response:
     return _send_archive(visit, "backup", archive)
 
 
-async def _fetch_output(
+async def _fetch_output[T](
     visit: RequestContext, call: RunCommand, kind: type[T], remedy: str, node: str = ""
 ) -> T:
     """Run a command, and decode its output. Raises NodeError, which names the command `remedy`."""

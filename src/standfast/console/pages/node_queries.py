@@ -1,7 +1,6 @@
 """Runs read-only Standfast commands on a cluster's nodes for the user who views a page."""
 
 from collections.abc import Sequence
-from typing import TypeVar
 
 from msgspec import Struct
 
@@ -12,8 +11,6 @@ from standfast.decoding import UnreadableError, from_json
 
 ANSWER_S = 15.0  # a page waits no longer
 BYTES_MAX = 16 * 1024 * 1024
-
-T = TypeVar("T")
 
 
 class QueryOutput(Struct, frozen=True):
@@ -44,7 +41,7 @@ async def run_read_only_command(
         return QueryOutput(status=1, error=str(failure), is_unanswered=failure.code == "node-silent")
 
 
-async def run_json_query(
+async def run_json_query[T](
     visit: RequestContext,
     arguments: Sequence[str],
     kind: type[T],

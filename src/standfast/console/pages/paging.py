@@ -4,15 +4,12 @@ Pure.
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Generic, TypeVar
 from urllib.parse import urlencode
 
 from msgspec import Struct
 
-T = TypeVar("T")
 
-
-class Page(Struct, Generic[T], frozen=True, kw_only=True):
+class Page[T](Struct, frozen=True, kw_only=True):
     """Page `number` of `last`. `start` is the position of its first item among `total`; all count from 1."""
 
     items: Sequence[T]
@@ -28,7 +25,7 @@ class Page(Struct, Generic[T], frozen=True, kw_only=True):
         return sorted({1, *near, self.last})
 
 
-def select_page(items: Sequence[T], requested: str, size: int) -> Page[T]:
+def select_page[T](items: Sequence[T], requested: str, size: int) -> Page[T]:
     """Return the requested page. A list can shrink while it is displayed, so the nearest page is substituted."""
     last = max(1, -(-len(items) // size))
     is_number = requested.isascii() and requested.isdecimal() and len(requested) < 10

@@ -47,7 +47,7 @@ class Event(Struct, frozen=True, kw_only=True):
     command: str = ""
     keywords: str = ""  # searched, but not shown
     steps: tuple[Step, ...] = ()
-    effects: tuple["Event", ...] = ()
+    effects: tuple[Event, ...] = ()
     omitted: int = 0
     is_incident: bool = False  # an unplanned loss of service or redundancy
     services: frozenset[str] = frozenset()  # the configured names of those that it affected

@@ -1,19 +1,16 @@
 """A typed key-value store in the database, for records such as accounts, sessions and clusters."""
 
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from msgspec import Struct, json
 
 from standfast.console.store.database import Database
 from standfast.decoding import from_json
 
-R = TypeVar("R", bound=Struct)
-
 RECORD_BYTES_MAX = 64 * 1024 * 1024
 
 
-def pin_released_name(name: str) -> Callable[[type[R]], type[R]]:
+def pin_released_name[R: Struct](name: str) -> Callable[[type[R]], type[R]]:
     """Pin a class's released name, which is its record kind in the database and its OpenAPI schema name."""
 
     def pin_name(kind: type[R]) -> type[R]:
@@ -23,7 +20,7 @@ def pin_released_name(name: str) -> Callable[[type[R]], type[R]]:
     return pin_name
 
 
-class Records(Generic[R]):
+class Records[R: Struct]:
     """All records of one kind."""
 
     def __init__(self, database: Database, kind: type[R]) -> None:

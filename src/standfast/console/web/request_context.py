@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 from functools import cache, partial
 from pathlib import Path
-from typing import TypeVar
 from urllib.parse import unquote
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
@@ -27,8 +26,6 @@ _BEARER = "bearer "
 BODY_BYTES_MAX = 8 * 1024 * 1024
 FIELDS_MAX = 5000
 STRANGER_FIELD_BYTES_MAX = 4096  # for unauthenticated requests
-
-T = TypeVar("T")
 
 
 class Principal(Struct, frozen=True, kw_only=True):
@@ -237,7 +234,7 @@ class RequestContext:
             raise RequestError("file uploads are not supported; paste the text instead", code="form-file")
         return {name: str(value) for name, value in fields.items()}
 
-    async def read_json(self, kind: type[T]) -> T:
+    async def read_json[T](self, kind: type[T]) -> T:
         """Decode the JSON request body; raises RequestError."""
         return decode_request_body(await self.request.body(), kind)
 
@@ -257,7 +254,7 @@ def check_body_size(size: int) -> None:
         raise TooLargeError(f"the request body exceeds {BODY_BYTES_MAX // 2**20} MiB", code="too-large")
 
 
-def decode_request_body(body: bytes, kind: type[T]) -> T:
+def decode_request_body[T](body: bytes, kind: type[T]) -> T:
     """Decode the JSON request body; raises RequestError."""
     try:
         return from_json(body or b"{}", kind, bytes_max=BODY_BYTES_MAX)

@@ -80,7 +80,7 @@ class RollingReboot(Struct, eq=False):
                 try:
                     output, _, _ = await self._run_command((*rolling_reboot.QUERY, "--redact"), member)
                     return resolve_rollout_state(last, rolling_reboot.parse_rollout(output))
-                except (NodeError, UnreadableError):
+                except NodeError, UnreadableError:
                     continue
                 except StandfastError as failure:
                     raise NodeError(str(failure), code=failure.code) from failure

@@ -90,7 +90,7 @@ class EventPoller:
         try:
             output, _, _ = await self._commands.run(cluster.id, command, _REQUESTER, within_s=ANSWER_S)
             report = from_json(output, Report, bytes_max=4 * OUTPUT_CHARS_MAX)
-        except (RequestError, UnreadableError):
+        except RequestError, UnreadableError:
             return []  # retried after the interval
         known = {
             subject: recent

@@ -82,7 +82,7 @@ class FenceReportPoller(Struct, eq=False):
             out, _, _ = await self._commands.run(key, _COMMAND, _ASKER, within_s=ANSWER_S)
             report = from_json(out, FenceReport, bytes_max=_BYTES_MAX)
             self._clusters.update_fence_report(key, replace(report, history=report.history[-HISTORY_MAX:]))
-        except (RequestError, UnreadableError):
+        except RequestError, UnreadableError:
             return  # what is known stays; a node that does not answer is shown as such anyway
         if not report.missing:
             self._last[key] = replace(poll, answers=poll.answers + 1)

@@ -17,7 +17,7 @@ from standfast.console.work.task import Step, TaskState
 from standfast.console.work.tasks import RunningTask
 from standfast.errors import RefusedError
 from standfast.operations.cluster.add_node import AddNode
-from standfast.operations.cluster.context import ClusterContext, ClusterOperation, Plan
+from standfast.operations.cluster.context import ClusterContext, ClusterOperation, ClusterPlan
 from standfast.operations.cluster.destroy import DestroyCluster
 from standfast.operations.cluster.live_change import finish_interrupted_change
 from standfast.operations.cluster.preflight import inspect_nodes
@@ -124,7 +124,9 @@ def _list_skipped_nodes(job: MembershipJob, context: ClusterContext) -> tuple[st
     return tuple(node.name for node in nodes if node.name.lower() not in reachable)
 
 
-def _perform(context: ClusterContext, operation: ClusterOperation[Plan], *, force: bool = False) -> None:
+def _perform[Plan: ClusterPlan](
+    context: ClusterContext, operation: ClusterOperation[Plan], *, force: bool = False
+) -> None:
     try:
         plan = operation.plan(context)
     except RefusedError as error:

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from msgspec import Struct
 
@@ -13,14 +13,12 @@ INTERVAL_MS = 2000  # minimum time between two runs of one query
 RETRY_MS = 15_000  # after a failure, unless the cluster has changed
 UNUSED_MS = 3600_000  # a result that no page has shown for this long is dropped
 
-T = TypeVar("T")
-
 
 class QueryError(Exception):
     """A query has failed; the page displays the message in place of its result."""
 
 
-class CachedResult(Struct, Generic[T], frozen=True):
+class CachedResult[T](Struct, frozen=True):
     """The latest result of a query. Both `value` and `error` are empty until its first run ends."""
 
     value: T | None = None
@@ -28,7 +26,7 @@ class CachedResult(Struct, Generic[T], frozen=True):
     is_current: bool = False  # the cluster has not changed since the query ran
 
 
-class CachedQuery(Generic[T]):
+class CachedQuery[T]:
     """One query, which runs again when the state that it depends on changes."""
 
     def __init__(self, fetch: Callable[[], Awaitable[T]]) -> None:
@@ -54,7 +52,7 @@ class QueryCache:
         self._queries: dict[tuple[str, str], CachedQuery[Any]] = {}
         self._has_work = asyncio.Event()
 
-    def get(
+    def get[T](
         self, cluster: str, name: str, state: object, fetch: Callable[[], Awaitable[T]]
     ) -> CachedResult[T]:
         """Return the latest result at once, and schedule `fetch` if that result was for another `state`."""
@@ -89,11 +87,11 @@ class QueryCache:
                     elif self._clock_ms() - query.used_ms > UNUSED_MS:
                         del self._queries[key]
 
-    def _start_query(self, tasks: asyncio.TaskGroup, cluster: str, query: CachedQuery[T]) -> None:
+    def _start_query[T](self, tasks: asyncio.TaskGroup, cluster: str, query: CachedQuery[T]) -> None:
         query.is_due, query.is_running = False, True
         tasks.create_task(self._run_query(cluster, query))
 
-    async def _run_query(self, cluster: str, query: CachedQuery[T]) -> None:
+    async def _run_query[T](self, cluster: str, query: CachedQuery[T]) -> None:
         state = query.wanted_state
         try:
             query.value, query.error = await query.fetch(), ""

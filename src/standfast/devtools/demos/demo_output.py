@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import Protocol, TextIO, TypeVar
+from typing import Protocol, TextIO
 
 from msgspec import Struct
 
@@ -28,7 +28,6 @@ EMBEDDED_TIMING_NOTE = (
 TERMINAL_SIZE = (50, 110)  # rows and columns
 _BOLD, _DIM, _PLAIN, _ERASE_LINE = "\x1b[1m", "\x1b[2m", "\x1b[0m", "\x1b[K"
 _TO_ASCII = str.maketrans("┌┐└┘─│═◀▶▼█·", "++++-|=<>v#.")
-_Found = TypeVar("_Found")
 
 
 class Machine(Protocol):
@@ -161,9 +160,9 @@ class FailoverTimeline(Struct, frozen=True, kw_only=True):
         )
 
 
-def wait_until(
-    what: str, condition: Callable[[], _Found | None], *, timeout_s: float, pause_s: float
-) -> _Found:
+def wait_until[Found](
+    what: str, condition: Callable[[], Found | None], *, timeout_s: float, pause_s: float
+) -> Found:
     """Poll until the condition that `what` describes holds, and return its result. Raises StandfastError on timeout."""
     for _ in poll(timeout_s, pause_s):
         if found := condition():

@@ -83,7 +83,7 @@ def build_rack_hardware(machines: int) -> tuple[Hardware, ...]:
 @contextmanager
 def create_netboot_lab(
     narrator: Narrator, directory: Path, machines: Sequence[Hardware], debian: int | None = None
-) -> Iterator["BootSite"]:
+) -> Iterator[BootSite]:
     """Create a lab in `directory` with all machines off, and remove it on exit. Raises StandfastError.
 
     `debian` is the release of its images, by default the host's.

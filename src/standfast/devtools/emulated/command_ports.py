@@ -61,7 +61,7 @@ def run(
                 reply += more
                 if len(reply) > REPLY_BYTES_MAX:
                     raise StandfastError(f"{name}: too much output from: {script}", code="lab-no-answer")
-    except (TimeoutError, BlockingIOError):
+    except TimeoutError, BlockingIOError:
         raise StandfastError(
             f"{name}: no reply within {timeout_s:g} s to: {script}", code="lab-no-answer"
         ) from None

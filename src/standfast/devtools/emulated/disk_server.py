@@ -62,7 +62,7 @@ async def _serve(
             async with asyncio.TaskGroup() as requests:
                 while True:
                     requests.create_task(execute(*await _read_request(reader)))
-        except* (EOFError, ConnectionError):
+        except* EOFError, ConnectionError:
             pass  # the task group has cancelled the waiting requests
 
 

@@ -31,7 +31,7 @@ class DiskVotes(NamedTuple):
 class ViewMessageOrder:
     """The members of one view and the order they share; `is_stalled` while a cut link is not yet noticed."""
 
-    def __init__(self, seats: Iterable["DaemonEndpoint"]) -> None:
+    def __init__(self, seats: Iterable[DaemonEndpoint]) -> None:
         self.seats = list(seats)
         self.log: list[Message] = []
         self.is_stalled = False
@@ -56,7 +56,7 @@ class DaemonEndpoint:
         *,
         make_pipe: Callable[[tuple[int, int], Callable[[Any], None]], Pipe[Any]],
         delivery_ms: tuple[int, int],
-        arrived: Callable[["DaemonEndpoint"], None],
+        arrived: Callable[[DaemonEndpoint], None],
         silent_votes: int = 0,
     ) -> None:
         """`arrived` is called when something that the daemon sent waits for its place in the order.

@@ -2,14 +2,11 @@
 
 from collections import deque
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from msgspec import Struct, field
 
-T = TypeVar("T")
 
-
-class Pipe(Struct, Generic[T], eq=False):
+class Pipe[T](Struct, eq=False):
     """First in, first out, in virtual time; can be paused, and its newest content taken back."""
 
     deliver: Callable[[T], None]  # receives each item

@@ -7,7 +7,6 @@ the last messages before it reach only one partition, and the last messages of a
 from collections.abc import Callable
 from functools import partial
 from random import Random
-from typing import TypeVar
 
 from standfast.devtools.sim_engine.daemon_endpoint import DaemonEndpoint, DiskVotes, ViewMessageOrder
 from standfast.devtools.sim_engine.pipe import Pipe
@@ -16,8 +15,6 @@ from standfast.errors import RefusedError
 from standfast.ids import NodeId
 from standfast.membership.view import DepartureReason, View
 from standfast.membership.votes import VoteTable
-
-T = TypeVar("T")
 
 DELIVERY_MS = (1, 20)  # from a sender to the order, and from the order to a receiver
 PROCESS_DOWN_MS = (1, 5)  # until the others notice that a daemon ended
@@ -234,7 +231,7 @@ class SimNetwork:
         for a, b in sorted(self._cuts):
             self.heal(a, b)
 
-    def _make_pipe(self, latency_ms: tuple[int, int], deliver: Callable[[T], None]) -> Pipe[T]:
+    def _make_pipe[T](self, latency_ms: tuple[int, int], deliver: Callable[[T], None]) -> Pipe[T]:
         return Pipe(
             deliver,
             latency_ms=partial(self._rng.choice, range(latency_ms[0], latency_ms[1] + 1)),

@@ -145,9 +145,7 @@ def _run_seed_and_print_log(seed: int, kind: run.ScenarioFamily, out: TextIO) ->
     return int(bool(result.violations))
 
 
-def _collect_seed_results(
-    running: Generator[run.Result, None, None], seeds: int, tally: SeedTotals, err: TextIO
-) -> None:
+def _collect_seed_results(running: Generator[run.Result], seeds: int, tally: SeedTotals, err: TextIO) -> None:
     began = told = time.monotonic()
     live = err.isatty()
     try:

@@ -12,7 +12,7 @@ CHUNK = 10  # seeds per worker task; an interrupt waits for these
 
 def run_seeds(
     first: int, count: int, jobs: int, kind: ScenarioFamily = ScenarioFamily.ANY
-) -> Generator[Result, None, None]:
+) -> Generator[Result]:
     """Run `count` seeds from `first` in `jobs` processes. Raises BrokenProcessPool if a worker is killed."""
     if jobs == 1:
         yield from (_run_seed_with_deferred_gc(seed, kind) for seed in range(first, first + count))

@@ -1,21 +1,16 @@
 """An asyncio event loop in virtual time, one per daemon incarnation, driven by the world's timeline."""
 
-# mypy: disable-error-code="explicit-override"
-# typing.override needs Python 3.12.
-
 import asyncio
 from collections import deque
 from collections.abc import Callable
 from contextvars import Context
 from functools import partial
 from math import ceil
-from typing import Any, Protocol, TypeVarTuple
+from typing import Any, Protocol, override
 
 from standfast.devtools.simulation.timeline import Timeline
 
 CALLBACKS_MAX = 100_000  # in one instant; more is a busy loop
-
-Arguments = TypeVarTuple("Arguments")
 
 
 class Host(Protocol):
@@ -47,11 +42,13 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._is_due = False
         self._tasks: list[asyncio.Task[Any]] = []
 
+    @override
     def time(self) -> float:
         """Return the machine's monotonic time; half a millisecond is added so that truncation is exact."""
         return (self._host.local_ms(self._timeline.now_ms) + 0.5) / 1000
 
-    def call_soon(
+    @override
+    def call_soon[*Arguments](
         self, callback: Callable[[*Arguments], object], *args: *Arguments, context: Context | None = None
     ) -> asyncio.Handle:
         """Run the callback in this instant of virtual time."""
@@ -62,7 +59,8 @@ class VirtualLoop(asyncio.BaseEventLoop):
             self._timeline.call_in(0, self.run_ready)
         return handle
 
-    def call_at(
+    @override
+    def call_at[*Arguments](
         self,
         when: float,
         callback: Callable[[*Arguments], object],
@@ -87,13 +85,15 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._timeline.call_at(self._host.virtual_ms(local_ms), expire)
         return handle
 
+    @override
     def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
         """Create a task and keep it: the garbage collector must not run the `finally` blocks of a killed daemon."""
         task: asyncio.Task[Any] = super().create_task(coro, **options)
         self._tasks.append(task)
         return task
 
-    def run_in_executor(
+    @override
+    def run_in_executor[*Arguments](
         self, _executor: object, func: Callable[[*Arguments], Any], *args: *Arguments
     ) -> asyncio.Future[Any]:
         """Run a thread's work in one step, a millisecond from now."""
@@ -124,6 +124,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         """Stop running callbacks, as after SIGKILL."""
         self.is_killed = self._is_due = True
 
+    @override
     def close(self) -> None:
         """Unwind all tasks, after the run is over."""
         self.kill()

@@ -4,11 +4,8 @@ from collections import Counter
 from collections.abc import Callable
 from enum import StrEnum
 from random import Random
-from typing import Generic, TypeVar
 
 from standfast.devtools.simulation.timeline import Timeline
-
-Block = TypeVar("Block")
 
 LATENCY_MS = (0, 5)  # each way
 SLOW_LATENCY_MS = (0, 1_500)
@@ -25,7 +22,7 @@ class PathFault(StrEnum):
     SLOW = "slow"
 
 
-class SharedDisk(Generic[Block]):
+class SharedDisk[Block]:
     """Numbered blocks. Callers must ignore or defer the callbacks of dead and frozen machines."""
 
     def __init__(self, time: Timeline, rng: Random, blocks: dict[int, Block]) -> None:

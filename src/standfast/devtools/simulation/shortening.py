@@ -4,12 +4,9 @@ Pure.
 """
 
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def minimize_schedule(
+def minimize_schedule[T](
     schedule: tuple[T, ...],
     shows: Callable[[tuple[T, ...]], bool],
     is_enough: Callable[[], bool] = lambda: False,

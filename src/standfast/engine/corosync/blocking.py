@@ -8,9 +8,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from queue import SimpleQueue
-from typing import TypeVar
-
-T = TypeVar("T")
 
 SPARE_THREADS = 6  # idle threads that the daemon keeps for a time when it cannot start any
 
@@ -71,7 +68,7 @@ def call_in_background(call: Callable[[], None]) -> None:
     _POOL.submit(call)
 
 
-async def call_in_thread_with_timeout(call: Callable[[], T], limit_s: float) -> T:
+async def call_in_thread_with_timeout[T](call: Callable[[], T], limit_s: float) -> T:
     """Run a blocking call in a thread. On timeout, abandon the thread and raise TimeoutError."""
     loop = asyncio.get_running_loop()
     done: asyncio.Future[T] = loop.create_future()

@@ -218,7 +218,7 @@ class CorosyncEngine:
                             await self._room.wait()
                         self._sender.close()  # corosync logs an error for a message after the leave
                         await call_in_thread_with_timeout(lambda: group.leave(GROUP), LEAVE_S_MAX)
-                except (TimeoutError, CorosyncError):
+                except TimeoutError, CorosyncError:
                     pass  # disconnect anyway; peers see a process exit
         await self.close()
 

@@ -97,7 +97,7 @@ class QuorumWatch:
     def _wake(self) -> None:
         try:
             os.write(self._wake_out, b".")
-        except (BlockingIOError, BrokenPipeError):
+        except BlockingIOError, BrokenPipeError:
             return  # it has been woken already, or has ended
 
     def _run(self) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
+from typing import override
 
 from standfast.engine.local import frames
 from standfast.errors import EngineError, RefusedError, StandfastError
@@ -30,13 +31,14 @@ class Connection(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._refusal: RefusedError | None = None
 
-    # typing.override, which the three would carry, comes with Python 3.12.
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:  # type: ignore[explicit-override]
+    @override
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Called by the event loop."""
         assert isinstance(transport, asyncio.Transport)
         self._transport = transport
 
-    def data_received(self, data: bytes) -> None:  # type: ignore[explicit-override]
+    @override
+    def data_received(self, data: bytes) -> None:
         """Called by the event loop."""
         try:
             for frame in self._reader.feed(data):
@@ -56,7 +58,8 @@ class Connection(asyncio.Protocol):
             if self._transport is not None:
                 self._transport.abort()
 
-    def connection_lost(self, exc: Exception | None) -> None:  # type: ignore[explicit-override]
+    @override
+    def connection_lost(self, exc: Exception | None) -> None:
         """Called by the event loop."""
         if self._transport is not None:
             self._transport = None

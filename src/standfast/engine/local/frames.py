@@ -1,7 +1,6 @@
 """The sequencer's wire format: a four-byte length followed by one msgpack record."""
 
 from struct import Struct as Layout
-from typing import Generic, TypeVar
 
 import msgspec
 from msgspec import Struct
@@ -14,8 +13,6 @@ from standfast.membership.view import View
 FRAME_BYTES_MAX = MESSAGE_BYTES_MAX + 65536  # a frame that claims to be longer ends the connection
 
 _LENGTH = Layout(">I")
-
-T = TypeVar("T")
 
 
 class Attach(Struct, frozen=True, tag=True):
@@ -144,7 +141,7 @@ def encode(frame: ToSequencer | FromSequencer) -> bytes:
     return _LENGTH.pack(len(body)) + body
 
 
-class Reader(Generic[T]):
+class Reader[T]:
     """Reassembles frames from a byte stream."""
 
     def __init__(self, decoder: msgspec.msgpack.Decoder[T]) -> None:

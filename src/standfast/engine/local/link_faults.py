@@ -48,7 +48,7 @@ def is_sequencer_running(socket_path: str) -> bool:
     """Whether a sequencer answers at the path."""
     try:
         query_partitions(socket_path)
-    except (EngineError, RefusedError):
+    except EngineError, RefusedError:
         return False
     return True
 

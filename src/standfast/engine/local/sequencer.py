@@ -17,6 +17,7 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import override
 
 from standfast.engine.local import frames
 from standfast.engine.local.sequencer_core import ClientConnection, SequencerCore
@@ -46,12 +47,13 @@ class _Connection(asyncio.Protocol):
         self._delayed: deque[tuple[float, bytes]] = deque()
         self._silence = loop.call_later(FIRST_TOKENS_MAX * token_ms / 1000, self.close)
 
-    # typing.override, which the three would carry, comes with Python 3.12.
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:  # type: ignore[explicit-override]
+    @override
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)
         self._transport = transport
 
-    def data_received(self, data: bytes) -> None:  # type: ignore[explicit-override]
+    @override
+    def data_received(self, data: bytes) -> None:
         try:
             for frame in self._reader.feed(data):
                 self._silence.cancel()
@@ -64,7 +66,8 @@ class _Connection(asyncio.Protocol):
             )
             self._exchange.refuse(self._link, refusal)
 
-    def connection_lost(self, exc: Exception | None) -> None:  # type: ignore[explicit-override]
+    @override
+    def connection_lost(self, exc: Exception | None) -> None:
         if exc is not None:
             logger.warning("connection.broke", extra={"reason": str(exc)})
         self._transport = None

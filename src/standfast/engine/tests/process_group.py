@@ -60,7 +60,7 @@ class Ring:
 class Member:
     """One daemon: what waits to be read by it, and what it has cast that has no place in the order yet."""
 
-    def __init__(self, group: "ProcessGroup", nodeid: NodeId, pid: int, number: int) -> None:
+    def __init__(self, group: ProcessGroup, nodeid: NodeId, pid: int, number: int) -> None:
         self.seat = GroupMember(nodeid, pid)
         self.witness = Witness(nodeid, f"node{nodeid}.{number}")
         self.unread: deque[Callable[[], None]] = deque()

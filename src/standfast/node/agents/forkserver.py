@@ -30,7 +30,7 @@ logger = logging.getLogger(__name__)
 class ForkedAgent:
     """One agent that the fork server runs."""
 
-    def __init__(self, server: "ForkServer", number: int, pid_file: str) -> None:
+    def __init__(self, server: ForkServer, number: int, pid_file: str) -> None:
         self._server = server
         self._number = number
         self.pid_file = pid_file
@@ -225,7 +225,7 @@ def _read_recorded_pid(pid_file: str) -> int | None:
     """Read from its PID file the PID of an agent whose start the server never reported; None if that fails."""
     try:
         return int(read_pid_file(Path(pid_file)).split()[0])
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return None
 
 

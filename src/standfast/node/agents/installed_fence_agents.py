@@ -100,7 +100,7 @@ class FenceAgentCatalog:
             entries = await call_in_thread_with_timeout(
                 partial(self._resolver.find_fallback_hosts_entries, hosts), SLOW_WAIT_S + 1
             )
-        except (TimeoutError, RuntimeError):  # a hung disk, or no thread: the agent asks DNS itself
+        except TimeoutError, RuntimeError:  # a hung disk, or no thread: the agent asks DNS itself
             return command
         if not entries:
             return command

@@ -115,7 +115,7 @@ def _load_cache(cache_file: Path) -> dict[str, _CachedMetadata]:
             metadata.file: metadata
             for metadata in read_typed_json(cache_file, list[_CachedMetadata], CACHE_BYTES_MAX)
         }
-    except (OSError, UnreadableError):
+    except OSError, UnreadableError:
         return {}  # no cache yet in this boot, or written by another release
 
 

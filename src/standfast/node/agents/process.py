@@ -133,7 +133,7 @@ def list_group_members(pgid: int) -> list[int]:
     """Return the processes of a group that are alive."""
     try:
         os.killpg(pgid, 0)
-    except (ProcessLookupError, PermissionError):
+    except ProcessLookupError, PermissionError:
         return []  # the group is gone, or its id has been reused by another user's process group
     try:
         return sorted(stat.pid for stat in scan_other_processes() if stat.group == pgid and stat.is_alive)

@@ -107,7 +107,7 @@ async def _ping_hosts(hosts: list[str], timeout_s: int) -> _Result:
     async def ping(host: str) -> bool | None:
         try:
             return await call_in_thread_with_timeout(partial(_ping_host, host, timeout_s), 2 * timeout_s)
-        except (TimeoutError, socket.gaierror, ValueError):
+        except TimeoutError, socket.gaierror, ValueError:
             return False
 
     answers = await asyncio.gather(*map(ping, hosts))

@@ -10,7 +10,7 @@ import socket
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Protocol
+from typing import Protocol, override
 
 from standfast.decoding import UnreadableError
 from standfast.disclosure.public_answers import make_answer_public
@@ -86,7 +86,7 @@ class ControlServer:
         handle_call: HandleCall,
         reserve: DescriptorReserve,
         handle_application_call: Callable[
-            [ApplicationCall | AttributeCall, "ClientConnection", ReplyCallback], None
+            [ApplicationCall | AttributeCall, ClientConnection, ReplyCallback], None
         ],
     ) -> None:
         self._path = path
@@ -119,7 +119,7 @@ class ControlServer:
         for client in tuple(self._clients):
             client.abort()
 
-    def admit_client(self, client: "ClientConnection") -> control.Failure | None:
+    def admit_client(self, client: ClientConnection) -> control.Failure | None:
         """Register a client, or return the reason why it is refused."""
         counted = [other for other in self._clients if not other.is_streaming]
         same_class = sum(other.is_operator is client.is_operator for other in counted)
@@ -136,11 +136,11 @@ class ControlServer:
         self._clients.add(client)
         return None
 
-    def remove_client(self, client: "ClientConnection") -> None:
+    def remove_client(self, client: ClientConnection) -> None:
         """Unregister a client."""
         self._clients.discard(client)
 
-    def enforce_buffer_limit(self, client: "ClientConnection") -> None:
+    def enforce_buffer_limit(self, client: ClientConnection) -> None:
         """Disconnect the clients with the largest buffers until the class of `client` is within its memory limit."""
         if client.buffered_bytes <= SMALL_BYTES:
             return
@@ -198,8 +198,8 @@ class ClientConnection(asyncio.Protocol):
         unsent = 0 if self._transport is None else self._transport.get_write_buffer_size()
         return len(self._buffer) + unsent
 
-    # These methods lack typing.override, which requires Python 3.12.
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:  # type: ignore[explicit-override]
+    @override
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Identify the peer, then admit or refuse the connection."""
         assert isinstance(transport, asyncio.Transport)
         self._transport = transport
@@ -216,28 +216,33 @@ class ClientConnection(asyncio.Protocol):
             return
         self._restart_idle_timer()
 
-    def data_received(self, data: bytes) -> None:  # type: ignore[explicit-override]
+    @override
+    def data_received(self, data: bytes) -> None:
         """Buffer received data and handle the next complete call."""
         self._buffer += data
         self._server.enforce_buffer_limit(self)
         self._process_buffer()
 
-    def eof_received(self) -> bool:  # type: ignore[explicit-override]
+    @override
+    def eof_received(self) -> bool:
         """Keep a half-closed connection open while an answer is pending."""
         self._report_stream_end(by_client=True)
         return self._is_busy
 
-    def pause_writing(self) -> None:  # type: ignore[explicit-override]
+    @override
+    def pause_writing(self) -> None:
         """Stop handling calls and start the idle timeout, because the write buffer is full."""
         self._is_write_paused = True
         self._restart_idle_timer()
 
-    def resume_writing(self) -> None:  # type: ignore[explicit-override]
+    @override
+    def resume_writing(self) -> None:
         """Resume handling calls, because the write buffer has drained."""
         self._is_write_paused = False
         self._process_buffer()
 
-    def connection_lost(self, exc: Exception | None) -> None:  # type: ignore[explicit-override]
+    @override
+    def connection_lost(self, exc: Exception | None) -> None:
         """Unregister the client and cancel its timeout."""
         self._transport = None
         self._report_stream_end(by_client=isinstance(exc, ConnectionError))

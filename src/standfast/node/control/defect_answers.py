@@ -1,18 +1,14 @@
 """Turns a defect in the computation of an answer into the failure of that one call."""
 
 from collections.abc import Awaitable, Callable
-from typing import ParamSpec, TypeVar
 
 from standfast.services.defects import DefectBoundary
 from standfast.wire.control.protocol import Failure, build_failure
 
 _ANSWERING = "answering a command"
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-
-def compute_answer(compute: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T | Failure:
+def compute_answer[**P, T](compute: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T | Failure:
     """Return the result of a function, or a failure if it has a defect."""
     with DefectBoundary(_ANSWERING):
         return compute(*args, **kwargs)

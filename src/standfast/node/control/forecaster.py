@@ -3,7 +3,6 @@
 import asyncio
 import time
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -28,8 +27,6 @@ from standfast.node.control.node_lookup import build_unknown_node_failure, find_
 from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.control.maintenance import MAINTENANCE_NOTE
 from standfast.wire.control.protocol import Answer, Failure, Moves
-
-Plan = TypeVar("Plan")
 
 
 class Forecaster:
@@ -97,7 +94,7 @@ class Forecaster:
         """Reply with the plan for performing several requests one after another."""
         self._tasks.create_task(self._plan(lambda state: plan_operations(state, requests), reply, reply))
 
-    async def _plan(
+    async def _plan[Plan](
         self, compute: Callable[[ClusterState], Plan], reply: ReplyCallback, then: Callable[[Plan], None]
     ) -> None:
         node = self._get_participant()

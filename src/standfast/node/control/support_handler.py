@@ -58,7 +58,7 @@ class SupportHandler:
             self._collection.mark_lost(set(self._collection.waiting) - set(view.members))
 
     async def _collect_diagnostics(
-        self, asked: "_DiagnosticsCollection", past_s: int, reply: ReplyCallback
+        self, asked: _DiagnosticsCollection, past_s: int, reply: ReplyCallback
     ) -> None:
         try:
             if asked.waiting:

@@ -42,7 +42,7 @@ def record_and_check_active_key(cluster: Cluster) -> WarningFields | None:
     active = read_active_fingerprint()
     try:
         stored = compute_fingerprint(key)
-    except (FileNotFoundError, IsADirectoryError):
+    except FileNotFoundError, IsADirectoryError:
         return WarningFields(
             f"the key {key} is missing, so corosync cannot restart", "copy it from another node"
         )

@@ -84,7 +84,7 @@ class PeerReachabilityMonitor:
         links = len(list_link_ports(cluster))
         try:
             heard = await call_in_thread_with_timeout(lambda: list_reachable_nodes(others, links), CALL_S_MAX)
-        except (StandfastError, CorosyncError, TimeoutError):
+        except StandfastError, CorosyncError, TimeoutError:
             self._is_inconclusive = True
             return None  # the engine reports an unresponsive corosync
         unreachable = [name for nodeid, name in others.items() if nodeid not in heard]
@@ -124,7 +124,7 @@ class PeerReachabilityMonitor:
                     lambda: query_peer_node_lists(cluster, self._config_path, heard, limit_s=REPLY_S_MAX),
                     CALL_S_MAX,
                 )
-            except (StandfastError, OSError):  # missing key, unresolved name, or timeout
+            except StandfastError, OSError:  # missing key, unresolved name, or timeout
                 self._is_inconclusive = True
                 return
             if not any(peer_conf.ring for peer_conf in answers.peer_confs):

@@ -100,7 +100,7 @@ class NodeListServer:
                 if answer:
                     writer.write(answer)
                     await writer.drain()
-        except (TimeoutError, ValueError, OSError):
+        except TimeoutError, ValueError, OSError:
             writer.transport.abort()  # an invalid or unresponsive client
         finally:
             self._client_count -= 1
@@ -131,7 +131,7 @@ class NodeListServer:
             return False
         try:
             proof = compute_key_proof(self._read_fingerprint(), ask.nonce)
-        except (CorosyncError, StandfastError):
+        except CorosyncError, StandfastError:
             return False
         finally:
             self._query_slots.release()

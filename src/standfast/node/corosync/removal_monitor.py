@@ -58,7 +58,7 @@ class RemovalMonitor:
         )
         try:
             newest = (await call_in_thread_with_timeout(query, CALL_S_MAX)).newest
-        except (StandfastError, OSError, RuntimeError):  # unresolved name, missing key, timeout, or no thread
+        except StandfastError, OSError, RuntimeError:  # unresolved name, missing key, timeout, or no thread
             return
         if newest is not None and newest.version > self._get_session().config.config_version:
             check_node_is_listed(newest, session.me.nodeid, session.me.name)
@@ -74,7 +74,7 @@ def refuse_removed_node(cluster: Cluster, config_path: str, me: ClusterNode) -> 
         if not others or list_joined_nodes(others):
             return
         newest = query_peer_node_lists(cluster, config_path, others).newest
-    except (CorosyncError, StandfastError, OSError):  # the daemon's RemovalMonitor asks again
+    except CorosyncError, StandfastError, OSError:  # the daemon's RemovalMonitor asks again
         return
     if newest is not None and newest.version > cluster.config_version:
         check_node_is_listed(newest, me.nodeid, me.name)

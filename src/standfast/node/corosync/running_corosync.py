@@ -13,7 +13,6 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 from msgspec import Struct
 
@@ -34,8 +33,6 @@ RETRY_S = 0.1  # retry interval
 END_S_MAX = 60.0  # longest wait for corosync to exit after a signal
 PROMPT_END_S_MAX = 3.0  # how long a corosync that stalls other nodes may take to answer, and then to exit
 _FLOCK = "hhqqi4x"  # struct flock on 64 bit Linux: l_type, l_whence, l_start, l_len, l_pid
-
-T = TypeVar("T")
 
 
 class CorosyncIdentity(Struct, frozen=True, kw_only=True):
@@ -140,7 +137,7 @@ def reload_corosync() -> None:
     call_corosync_with_timeout(reload_configuration)
 
 
-def call_corosync_with_timeout(call: Callable[[], T], limit_s: float = ANSWER_S_MAX) -> T:
+def call_corosync_with_timeout[T](call: Callable[[], T], limit_s: float = ANSWER_S_MAX) -> T:
     """Run a call to corosync in a thread and return its result. Raises EngineError on failure or timeout."""
     results: list[T] = []
     failures: list[CorosyncError | EngineError] = []
@@ -171,7 +168,7 @@ def call_corosync_with_timeout(call: Callable[[], T], limit_s: float = ANSWER_S_
     )
 
 
-def _call_when_ready(call: Callable[[], T], corosync: RunningCorosync | None) -> T:
+def _call_when_ready[T](call: Callable[[], T], corosync: RunningCorosync | None) -> T:
     """Return the result of a call, retrying while a starting corosync does not accept connections. Raises EngineError."""
 
     def is_starting(failure: Exception) -> bool:

@@ -18,6 +18,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from typing import override
 
 from standfast.cluster.explanation.takeover_forecast import forecast_takeovers
 from standfast.cluster.state import ClusterState
@@ -90,6 +91,7 @@ class AddressLifetimeSubsystem(Subsystem):
         self._lifetime_s = LIFETIME_S_MIN
         self._lifetime_config: Cluster | None = None  # that `_lifetime_s` was computed from
 
+    @override
     def handle_state_change(self) -> None:
         """Check soon whether other addresses need a lifetime now."""
         state = self._get_participant().session.state
@@ -115,6 +117,7 @@ class AddressLifetimeSubsystem(Subsystem):
             self._has_new_address = True
             self.handle_state_change()
 
+    @override
     async def close(self, exit_reason: ExitReason) -> None:
         """Make the addresses permanent if the services are meant to outlive this daemon. Otherwise they expire."""
         self._is_closed = True

@@ -1,5 +1,7 @@
 """Tells the fork server which built-in agents the configuration uses, so that it loads only those in advance."""
 
+from typing import override
+
 from standfast.conf.model import Cluster, walk_resources
 from standfast.conf.storage import iscsi
 from standfast.node.agents.forkserver import ForkServer
@@ -27,6 +29,7 @@ class AgentPreloader(Subsystem):
         self._config = runtime.setup.config
         server.preload(list_needed_agents(self._config))
 
+    @override
     def handle_state_change(self) -> None:
         """Preload the agents that a new version adds."""
         if (config := self._runtime.get_participant().session.config) is not self._config:

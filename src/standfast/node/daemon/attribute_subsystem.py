@@ -6,6 +6,7 @@ import sys
 import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
+from typing import override
 
 from msgspec.structs import replace
 
@@ -69,6 +70,7 @@ class AttributeSubsystem(Subsystem):
             str, tuple[WarningFields, float]
         ] = {}  # with their expiry, by caller and program
 
+    @override
     def start(self) -> None:
         """Create the command directory and resume the previous daemon's writes."""
         directory = self._runtime.setup.paths.pacemaker_commands
@@ -83,6 +85,7 @@ class AttributeSubsystem(Subsystem):
             )
         self._writer.resubmit_saved_writes()
 
+    @override
     async def close(self, exit_reason: ExitReason) -> None:
         """Stop the checks. Drop this node's transient attributes and the command directory if the node has left."""
         await self._checks.close()
@@ -90,6 +93,7 @@ class AttributeSubsystem(Subsystem):
             self._writer.discard_own_attributes()
             shutil.rmtree(self._runtime.setup.paths.pacemaker_commands, ignore_errors=True)
 
+    @override
     def handle_state_change(self) -> None:
         """Follow the replicated state."""
         self._writer.handle_state_change()

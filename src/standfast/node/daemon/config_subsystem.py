@@ -1,6 +1,7 @@
 """Follows the active configuration in the places that hold a copy of it."""
 
 from collections.abc import Callable
+from typing import override
 
 from standfast.cluster.explanation.lone_node_status import describe_lone_change
 from standfast.cluster.store.durable_store import RecordVersion
@@ -37,14 +38,17 @@ class ConfigSubsystem(Subsystem):
             paths.cluster_conf, paths.versions, lambda text: runtime.record_event("config.drifted", text)
         )
 
+    @override
     def start(self) -> None:
         """Remove a version that an earlier daemon staged."""
         remove_staged_config(self._runtime.setup.paths.cluster_conf, self._runtime.setup.me.name)
 
+    @override
     async def run(self) -> None:
         """Watch cluster.conf until cancelled."""
         await self.drift.run()
 
+    @override
     def handle_state_change(self) -> None:
         """Take note of a new active version."""
         state = self._runtime.get_participant().session.state

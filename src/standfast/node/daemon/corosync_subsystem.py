@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Iterator
+from typing import override
 
 from standfast.cluster.participant import Participant
 from standfast.engine.corosync.corosync import CorosyncEngine
@@ -69,6 +70,7 @@ class CorosyncSubsystem(Subsystem):
             lambda: participant().session, str(cluster_conf), lambda text: runtime.request_exit(Refused(text))
         )
 
+    @override
     async def run(self) -> None:
         """Update corosync's configuration and monitor its links until cancelled."""
         async with asyncio.TaskGroup() as tasks:
@@ -82,6 +84,7 @@ class CorosyncSubsystem(Subsystem):
             ):
                 tasks.create_task(part.run())
 
+    @override
     def handle_state_change(self) -> None:
         """Keep corosync and qdiskd consistent with the cluster state."""
         self.reloader.handle_state_change()

@@ -5,6 +5,7 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
+from typing import override
 
 from msgspec.structs import replace
 
@@ -64,6 +65,7 @@ class EndpointSubsystem(Subsystem):
         self._reported: dict[ServiceName, EndpointResults] = {}
         self._answered: dict[ServiceName, set[Endpoint]] = {}  # kept only through a recovery
 
+    @override
     def handle_state_change(self) -> None:
         """Schedule an update if the state has changed and has, or had, endpoints."""
         state = self._runtime.get_participant().session.state
@@ -76,6 +78,7 @@ class EndpointSubsystem(Subsystem):
             ):
                 self._changed.set()
 
+    @override
     async def run(self) -> None:
         """Follow the state and the results until cancelled. The thread starts with the first endpoint."""
         await self._changed.wait()

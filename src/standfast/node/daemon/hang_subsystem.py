@@ -10,6 +10,7 @@ import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from shlex import quote
+from typing import override
 
 from standfast.alerting.problem_builder import shorten_service_name
 from standfast.cluster.modes import is_managed
@@ -76,10 +77,12 @@ class HangSubsystem(Subsystem):
         self._unchecked: set[ServiceName] = set()  # nothing but their ports could show a hang
         self._passive: set[ServiceName] = set()  # an endpoint has turned recoveries off
 
+    @override
     def handle_state_change(self) -> None:
         """Resume the samples, which pause while this node runs no server."""
         self._changed.set()
 
+    @override
     async def run(self) -> None:
         """Sample the servers until cancelled. A defect stops neither the samples nor the daemon."""
         while True:

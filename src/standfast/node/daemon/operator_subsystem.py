@@ -1,6 +1,7 @@
 """What operators and their scripts use besides the control socket's calls."""
 
 import logging
+from typing import override
 
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.control.call_gate import CallGate
@@ -35,15 +36,18 @@ class OperatorSubsystem(Subsystem):
         self._last_status = LastStatusFile(paths.last_status, handler.build_status)
         self.manager_switch = RgmanagerStartStopHandler(paths.manager_stopped, runtime.dispatcher)
 
+    @override
     def start(self) -> None:
         """Create the FIFO."""
         self._override.sync_with_config(None, self._runtime.setup.config)
 
+    @override
     async def run(self) -> None:
         """Save the status and run event scripts until cancelled."""
         self._runtime.tasks.create_task(self._last_status.run())
         await self._scripts.run()
 
+    @override
     def handle_state_change(self) -> None:
         """Tell scripts, the log and waiting commands about the new state."""
         self._override.sync_with_config(
@@ -55,6 +59,7 @@ class OperatorSubsystem(Subsystem):
         self.manager_switch.start_if_old_release_present()
         self._status_watch.handle_state_change()
 
+    @override
     async def close(self, _exit_reason: ExitReason) -> None:
         """Remove the FIFO and the saved status."""
         self._override.close()

@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from threading import Barrier
-from typing import NoReturn, assert_never
+from typing import NoReturn, assert_never, override
 
 from msgspec.structs import replace
 
@@ -111,9 +111,10 @@ class PrestartedExecutorLoop(SignalKeepingLoop):
             self._io_pool.submit(barrier.wait, START_S_MAX)
         barrier.wait(START_S_MAX)
 
+    @override
     async def shutdown_default_executor(
         self,
-        timeout: float | None = None,  # noqa: ARG002 - as the runner calls it
+        timeout: float | None = None,
     ) -> None:
         """Shut down the executor without waiting for its threads. Called by asyncio.Runner."""
         self._io_pool.shutdown(wait=False)

@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import assert_never
+from typing import assert_never, override
 
 from standfast.cluster.maintenance.manual_starts import list_possible_manual_starts
 from standfast.cluster.participant import Participant, compute_permission
@@ -120,15 +120,18 @@ class ServiceSubsystem(Subsystem):
             lambda gone: self.service_manager.check_now(lambda node: is_affected_by_link_change(gone, node))
         )
 
+    @override
     def start(self) -> None:
         """Load the configuration that the daemon starts with, and the notes of earlier daemons. Raises OSError."""
         self._rebuild_trees()
         self.service_manager.rebuild_corrupt_trees()
 
+    @override
     async def run(self) -> None:
         """Begin to watch the network links."""
         self._links.start()
 
+    @override
     def handle_state_change(self) -> None:
         """Start or wake the loops of replicated clones, and end the restart delays that a cleanup waits for."""
         self.replicas.handle_state_change()
@@ -164,6 +167,7 @@ class ServiceSubsystem(Subsystem):
             if earlier.get(name) != value:
                 self.service_manager.get_runner(name).check_now(lambda node: node.type.lower() == "ip")
 
+    @override
     async def close(self, _exit_reason: ExitReason) -> None:
         """Stop watching the network links."""
         self._links.close()

@@ -8,6 +8,7 @@ import signal
 import threading
 from collections.abc import Callable, Mapping
 from types import FrameType
+from typing import override
 
 _TERMINATION_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
@@ -37,11 +38,13 @@ class SignalKeepingLoop(asyncio.SelectorEventLoop):
     block them. systemd does not restart a daemon that SIGHUP has killed.
     """
 
+    @override
     def close(self) -> None:
         """Close the loop. Signals that remain handled no longer write to its socket."""
         signal.set_wakeup_fd(-1)
         super().close()
 
+    @override
     def remove_signal_handler(self, sig: int) -> bool:
         """Keep a forwarded signal, ignore SIGHUP, and restore the default action of any other. Called by close()."""
         if signal.getsignal(sig) is _forward_to_main_thread:

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import override
 
 from standfast.cluster.maintenance.local_mode import get_maintenance
 from standfast.conf.instances import get_configured_name
@@ -57,6 +58,7 @@ class UnitGuardSubsystem(Subsystem):
         # Red Hat's unit of this name is one server. Debian's starts all servers of the machine.
         self._wrappers = {"postgresql.service"} if Path("/etc/postgresql").is_dir() else set()
 
+    @override
     def start(self) -> None:
         """Issue the permits of the services that an earlier daemon has left running. Raises OSError."""
         self._running = {service: self._list_own_units(root) for service, root in self._services.store.load()}
@@ -64,6 +66,7 @@ class UnitGuardSubsystem(Subsystem):
         self._services.store.on_change = self._handle_tree_change
         self.handle_state_change()
 
+    @override
     async def run(self) -> None:
         """Install the guards after each change of the configuration."""
         while True:
@@ -94,6 +97,7 @@ class UnitGuardSubsystem(Subsystem):
             problem = f"systemd cannot be kept from starting the cluster's units: {self._failure}"
             yield Check.UNIT_GUARD, WarningFields(problem, "fix that; the daemon keeps trying")
 
+    @override
     def handle_state_change(self) -> None:
         """Follow the configuration, maintenance mode and freezes."""
         if self._services.definitions.active is not self._config:
@@ -112,6 +116,7 @@ class UnitGuardSubsystem(Subsystem):
                 unmanaged &= self._marked[Mark.UNMANAGED]
             self._set_marks(Mark.UNMANAGED, self._released | unmanaged)
 
+    @override
     async def close(self, _exit_reason: ExitReason) -> None:
         """End the permits of frozen services, because an unfreeze would not find them on a node that has left."""
         if get_maintenance(self._runtime.get_participant().session) is None:

@@ -360,7 +360,7 @@ async def veto_fencing_on_key_mismatch(
 
     try:
         differs = await call_in_thread_with_timeout(ask_peer, KEY_QUERY_S_MAX)
-    except (OSError, StandfastError, CorosyncError):
+    except OSError, StandfastError, CorosyncError:
         return None
     because = (
         "uses a different key from its peer (give both the same key file, then run on each: "

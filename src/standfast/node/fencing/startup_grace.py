@@ -51,7 +51,7 @@ async def _is_node_reachable(cluster: Cluster, nodeid: NodeId, where: str) -> bo
         return await call_in_thread_with_timeout(
             partial(_responds_to_tcp_connect, cluster, nodeid, where), CALL_S_MAX
         )
-    except (OSError, StandfastError, TimeoutError):
+    except OSError, StandfastError, TimeoutError:
         return False  # no evidence that the machine is on
 
 

@@ -169,7 +169,7 @@ class Watcher:
                 # Thread.start can hang without memory.
                 _thread.start_new_thread(self._poll_disk, (self._unpolled[-1],))
                 self._unpolled.pop()
-        except (RuntimeError, MemoryError):
+        except RuntimeError, MemoryError:
             for disk in self._unpolled:
                 self._monitors[disk].record_error("the node is out of processes or memory")
 

@@ -70,7 +70,7 @@ class WatcherClient:
         """Return the watcher's next answer, or None if there is none."""
         try:
             state = watcher.decode_state(self.socket.recv(watcher.MESSAGE_BYTES_MAX))
-        except (OSError, UnreadableError):
+        except OSError, UnreadableError:
             return None
         self._close_device()
         return state

@@ -26,7 +26,7 @@ def read_saved_attributes(paths: NodePaths, boot_id: BootId) -> SavedAttributes:
     """Return what an earlier daemon of this boot has saved. A damaged file counts as empty."""
     try:
         saved = files.read_typed_json(paths.attributes, SavedAttributes)
-    except (OSError, UnreadableError):
+    except OSError, UnreadableError:
         return SavedAttributes(boot_id)
     return saved if saved.boot_id == boot_id else SavedAttributes(boot_id)
 

@@ -35,7 +35,7 @@ def read_last_liveness_record(directory: Path) -> HeartbeatRecord | None:
     """Return the previous daemon's last liveness record, or None if it is missing or unreadable."""
     try:
         return read_typed_json(directory / HEARTBEAT_FILE, HeartbeatRecord)
-    except (OSError, UnreadableError):
+    except OSError, UnreadableError:
         return None
 
 

@@ -7,7 +7,7 @@ import re
 import sys
 from contextlib import suppress
 from functools import partial
-from typing import Self, TextIO
+from typing import Self, TextIO, override
 
 from msgspec import Struct
 
@@ -68,10 +68,8 @@ class EventFormatter(logging.Formatter):
     def __init__(self) -> None:
         super().__init__("%(asctime)s.%(msecs)03d %(levelname)s %(message)s", "%Y-%m-%dT%H:%M:%S")
 
-    # typing.override, which this would carry, comes with Python 3.12.
-    def formatMessage(  # type: ignore[explicit-override]  # noqa: N802 - the standard library's name
-        self, record: logging.LogRecord
-    ) -> str:
+    @override
+    def formatMessage(self, record: logging.LogRecord) -> str:
         """Return the log line for a record, without its traceback."""
         fields = (
             f" {name}={_format_value(value)}"

@@ -68,7 +68,7 @@ def read_address_cache(path: Path) -> dict[str, CachedHostLookup]:
             for name, host in stored.items()
             if is_host_name(name) and host.addresses
         }
-    except (OSError, UnreadableError, ValueError):
+    except OSError, UnreadableError, ValueError:
         return {}
 
 

@@ -163,7 +163,7 @@ class _SegmentWriter:
             except _FAILURES as failure:
                 self._handle_write_failure(failure)
 
-    def _select_segment(self, processed: ProcessedEvent) -> "_Segment":
+    def _select_segment(self, processed: ProcessedEvent) -> _Segment:
         if self._segment is not None and self._node is not None:
             if not self._segment.is_full and recording.is_noop_step(self._node, processed.before, ()):
                 return self._segment

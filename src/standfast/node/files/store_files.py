@@ -8,7 +8,6 @@ The disk copy has a mirror, because a node that starts alone cannot repair a dam
 import logging
 import os
 from pathlib import Path
-from typing import TypeVar
 
 from msgspec import Struct, field, json
 
@@ -50,8 +49,6 @@ from standfast.wire.checksum import encode_with_checksum
 from standfast.wire.control.rollout import Rollout
 
 logger = logging.getLogger(__name__)
-
-T = TypeVar("T")
 
 
 class _LegacyDrained(Struct, frozen=True):
@@ -176,7 +173,7 @@ def _read_disk_store(paths: NodePaths) -> StoreFile | None:
     return _read_store_file(paths.store_mirror, StoreFile)
 
 
-def _read_store_file(path: Path, kind: type[T]) -> T | None:
+def _read_store_file[T](path: Path, kind: type[T]) -> T | None:
     try:
         return files.read_typed_json(path, kind)
     except FileNotFoundError:

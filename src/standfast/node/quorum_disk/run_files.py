@@ -1,7 +1,6 @@
 """The files in /run through which standfastd and qdiskd communicate, so that either can restart without the other."""
 
 from pathlib import Path
-from typing import TypeVar
 
 from msgspec import Struct
 
@@ -12,8 +11,6 @@ from standfast.membership.disk_election import DiskElection
 from standfast.wire.health import WarningFields
 
 SETTINGS_FILE, STATE_FILE, LOCK_FILE = "qdiskd-settings.json", "qdiskd-state.json", "qdiskd.lock"
-
-_Record = TypeVar("_Record")
 
 
 class Settings(Struct, frozen=True, kw_only=True):
@@ -42,9 +39,9 @@ class State(Struct, frozen=True, kw_only=True):
     )
 
 
-def read_run_file(path: Path, kind: type[_Record]) -> _Record | None:
+def read_run_file[Record](path: Path, kind: type[Record]) -> Record | None:
     """Return the contents of a file, or None if it is missing or invalid."""
     try:
         return read_typed_json(path, kind)
-    except (OSError, UnreadableError):
+    except OSError, UnreadableError:
         return None

@@ -1,10 +1,8 @@
 """The runners of a clone: one for this node's copy, and one for each primary role, which acts through the copy."""
 
-# typing.override needs Python 3.12.
-# mypy: disable-error-code="explicit-override"
-
 import asyncio
 from collections.abc import Awaitable, Callable
+from typing import override
 
 from msgspec import structs
 
@@ -127,6 +125,7 @@ class CopyRunner(ServiceRunner):
             self._notifications.remove(cancel)
             return None if outcome is None or outcome.cancelled else parse_replica_report(outcome)
 
+    @override
     async def run_side_call(self, context: WalkContext, call: RunAgent) -> AgentOutcome | None:
         """Run an agent between the copy's other calls. A role change cancels it."""
         async with self._lock:
@@ -144,6 +143,7 @@ class CopyRunner(ServiceRunner):
         if self._replicate_cancel is not None and not self._replicate_cancel.done():
             self._replicate_cancel.set_result(None)
 
+    @override
     def track_debug_start(self) -> None:
         """Treat the copy as possibly running, in any role."""
         super().track_debug_start()
@@ -164,11 +164,13 @@ class CopyRunner(ServiceRunner):
                 return ADOPTED
             return Outcome(ok=False, text="the copy on this node could be neither demoted nor stopped")
 
+    @override
     def stop(self, plan: ClonePlan | None = None) -> None:
         """Begin to stop the copy, without waiting for notifications in progress."""
         self._cancel_notifications()
         super().stop(plan)
 
+    @override
     async def adopt(self, *, is_frozen: bool = False) -> Outcome:
         """Take over the copy with its role. It is stopped if a role change was interrupted or is unaccounted for."""
         async with self._lock:
@@ -183,6 +185,7 @@ class CopyRunner(ServiceRunner):
                 self.tree.phase = TreePhase.CHANGING
             return await super().adopt(is_frozen=is_frozen)
 
+    @override
     async def run_initial_stop(self) -> Outcome:
         """Demote and stop a copy that no daemon has started during this boot."""
         async with self._lock:
@@ -195,6 +198,7 @@ class CopyRunner(ServiceRunner):
                 self._clear_role()
             return self._initial_hang
 
+    @override
     async def walk(
         self,
         root: ResourceNode,
@@ -214,17 +218,20 @@ class CopyRunner(ServiceRunner):
             self._is_role_known = False
         return walked
 
+    @override
     async def _run_operation(
         self, work: Callable[[], Awaitable[Outcome]], is_start: bool, keeps_running: bool
     ) -> None:
         async with self._lock:
             await super()._run_operation(work, is_start, keeps_running)
 
+    @override
     async def _stop_if_started(self) -> bool:
         self._cancel_notifications()
         async with self._lock:
             return await super()._stop_if_started()
 
+    @override
     async def leave_old_tree(self, old: ResourceNode, new: ResourceNode, delta: Delta) -> WalkResult:
         """Demote the copy if its clone has lost its primaries, because the new tree has no `demote` action."""
         if (lost := self.tree.primary) is not None and not list_promotable(new):
@@ -234,11 +241,13 @@ class CopyRunner(ServiceRunner):
                 return demoted
         return await super().leave_old_tree(old, new, delta)
 
+    @override
     async def _accept_confirmed_stop(self) -> Outcome:
         self._clear_role()
         self._has_demote_failed = False
         return await super()._accept_confirmed_stop()
 
+    @override
     async def start_resources(self, root: ResourceNode, stepped: WalkTransition) -> Outcome:
         """Execute a start walk, and then check the promotable resources."""
         outcome = await super().start_resources(root, stepped)
@@ -347,28 +356,35 @@ class PrimaryRunner(ServiceRunner):
         super().__init__(service, context)
         self._get_copy = get_copy
 
+    @override
     async def run_initial_stop(self) -> Outcome:
         """Report whether the copy holds this role after its own initial stop or adoption."""
         return await self._get_copy().find_role(self.service)
 
+    @override
     def _describe_current_agent_call(self) -> str:
         return self._get_copy().tree.describe_current_agent_call()
 
-    async def _start(self, load: LoadTree) -> Outcome:  # noqa: ARG002
+    @override
+    async def _start(self, load: LoadTree) -> Outcome:
         return await self._get_copy().promote(self.service, self._plan, self._cancel)
 
+    @override
     async def _stop(self) -> Outcome:
         return await self._get_copy().demote(self.service, self._plan, self._cancel)
 
+    @override
     async def _accept_confirmed_stop(self) -> Outcome:
         await self._get_copy().forget_role(self.service)
         return SUCCEEDED
 
+    @override
     async def _stop_if_started(self) -> bool:
         demoted = await self._get_copy().demote(self.service, None, self._loop.create_future())
         return demoted.ok
 
-    async def _apply_definition(self, load: LoadTree, stop_only: frozenset[Identifier]) -> Outcome:  # noqa: ARG002
+    @override
+    async def _apply_definition(self, load: LoadTree, stop_only: frozenset[Identifier]) -> Outcome:
         tree = self._get_copy().tree
         is_held = (tree.role, tree.primary) == (Role.PRIMARY, self.service)
         return Outcome(ok=is_held, text="" if is_held else "it was demoted because its resource had to stop")

@@ -31,5 +31,5 @@ async def receive_bus_message(connection: DBusConnection) -> Message | None:
     """Return the next D-Bus message, or None if the bus has closed the connection."""
     try:
         return await connection.receive()
-    except (OSError, EOFError):
+    except OSError, EOFError:
         return None

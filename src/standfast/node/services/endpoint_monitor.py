@@ -78,7 +78,7 @@ class MonitoredEndpoint:
         limit_s = max(CONNECT_TIMEOUT_S, ceil(CONFIRMATION_FACTOR * self._answer_s))
         return replace(endpoint, timeout_s=min(endpoint.timeout_s, limit_s))
 
-    def begin_new_run(self, now_s: float) -> "MonitoredEndpoint":
+    def begin_new_run(self, now_s: float) -> MonitoredEndpoint:
         """Return a check of the same endpoint without a result, and with a full startup period."""
         until_s = now_s + self.endpoint.startup_wait_s
         return MonitoredEndpoint(

@@ -36,7 +36,7 @@ class Outcome(Struct, frozen=True, kw_only=True):
             agent_message=collapse_to_line(self.call.agent_message, REASON_CHARS_MAX),
         )
 
-    def add_prefix(self, prefix: str) -> "Outcome":
+    def add_prefix(self, prefix: str) -> Outcome:
         """Return this outcome with `prefix` before its text."""
         return replace(self, text=prefix + self.text)
 

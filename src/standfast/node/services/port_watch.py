@@ -136,7 +136,7 @@ class _ServerRun:
                 not inodes <= sample.index_listeners(namespace, self._namespaces[namespace]).keys()
                 for namespace, inodes in self._inodes.items()
             )
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return True
 
     def judge_ports(self, sample: _Sample, limits: QueueLimits) -> PortFinding:

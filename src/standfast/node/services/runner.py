@@ -7,7 +7,6 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import contextmanager
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -52,7 +51,6 @@ DELAY_S = 5.0  # a probe or stop that takes longer is reported, and other servic
 SURVEY_WAIT_S = 60.0  # how long a survey waits for an operation that began before maintenance
 DEBUG_POLL_S = 0.2  # interval at which a stop checks whether a debug-start is still running agents
 
-Result = TypeVar("Result")
 
 logger = logging.getLogger(__name__)
 
@@ -319,7 +317,7 @@ class ServiceRunner:
         tree = self._context.definitions.get_tree(self.service)
         return None if tree is None else tree.root
 
-    async def _report_if_slow(self, work: Awaitable[Result]) -> Result:
+    async def _report_if_slow[Result](self, work: Awaitable[Result]) -> Result:
         timer = self._loop.call_later(DELAY_S, self.report_slow_agent_call)
         try:
             return await work

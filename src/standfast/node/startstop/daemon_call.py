@@ -42,7 +42,7 @@ def find_daemon(path: Path) -> ProcessHandle | None:
             raw = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
             pid, _, _ = _CREDENTIALS.unpack(raw)
             return ProcessHandle(pid, open_pidfd(pid))
-    except (FileNotFoundError, ConnectionError, ProcessLookupError):
+    except FileNotFoundError, ConnectionError, ProcessLookupError:
         return None
     except TimeoutError as failure:
         raise _build_timeout_error(path) from failure
@@ -62,7 +62,7 @@ def find_lock_holder(lock: Path) -> ProcessHandle | None:
         if pid is None:
             return None
         process = open_pidfd(pid)
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return None
     if find_recorded_process(lock) == pid:
         return ProcessHandle(pid, process)
@@ -121,7 +121,7 @@ def fetch_daemon_status(path: Path, limit_s: float = STATUS_S_MAX) -> Status | N
     """Return the daemon's status, or None if no daemon is listening. Raises UnreachableError if the daemon hangs."""
     try:
         answer = call_daemon(path, GetStatus(local=True), limit_s=limit_s)
-    except (FileNotFoundError, ConnectionError):
+    except FileNotFoundError, ConnectionError:
         return None
     if not isinstance(answer, Status):
         raise make_protocol_error("expected a status", str(path))

@@ -273,7 +273,7 @@ class _NodeStopSequence:
                 progress=step.note,
                 on_poll=lambda: self._report_remaining_services(step),
             )
-        except (ConnectionError, FileNotFoundError):
+        except ConnectionError, FileNotFoundError:
             # The daemon exited before answering; remaining services are checked later.
             answer = control.Acknowledged()
         if isinstance(answer, control.Failure) and answer.code == "leaving-already":

@@ -141,7 +141,7 @@ def _request_restart(paths: NodePaths) -> bool:
             if reason := _describe_unit_mismatch(paths, name, report.watchdog):
                 raise RefusedError(reason, code="unit-other-node")
         return isinstance(ask(RestartDaemon()), Acknowledged)
-    except (FileNotFoundError, ConnectionError, UnreachableError):
+    except FileNotFoundError, ConnectionError, UnreachableError:
         return False  # the daemon is not listening yet, or is exiting
 
 

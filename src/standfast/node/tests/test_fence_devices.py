@@ -4,7 +4,6 @@ import asyncio
 import os
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 from tests.support.async_waits import found_in
@@ -22,8 +21,6 @@ from standfast.this_machine.site_environment import locate_site_environment
 from standfast.wire.control.fencing import Result
 
 WAIT_S_MAX = 60.0
-
-Told = TypeVar("Told")
 
 
 def victim(folder: Path, methods: str, shared: str = "", unfence: str = "") -> ClusterNode:
@@ -45,7 +42,7 @@ def one(device: str = '<device name="pdu" port="2"/>') -> str:
 TWO = '<method name="power"><device name="pdu" port="2"/><device name="ups" port="3"/></method>'
 
 
-def work(
+def work[Told](
     folder: Path, what: Callable[[FenceDeviceController, asyncio.Future[None]], Awaitable[Told]]
 ) -> Told:
     """Let a node that has only its devices do something with them."""

@@ -8,7 +8,6 @@ import sys
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 from tests.support.async_waits import written
@@ -27,11 +26,10 @@ from standfast.node.agents.running_agents import (
 
 pytestmark = pytest.mark.system
 
-T = TypeVar("T")
 WAIT_S_MAX = 20.0
 
 
-def with_agency(folder: Path, work: Callable[[AgentExecutor, ForkServer], Awaitable[T]]) -> T:
+def with_agency[T](folder: Path, work: Callable[[AgentExecutor, ForkServer], Awaitable[T]]) -> T:
     """Run some work with an agency that notes its agents in the folder."""
 
     async def run() -> T:

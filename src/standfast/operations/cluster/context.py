@@ -5,7 +5,7 @@ An operation inspects the nodes and does what is missing, so repeating it comple
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from msgspec import Struct
 
@@ -42,10 +42,7 @@ class ClusterResult(Struct, frozen=True):
     summary: str
 
 
-Plan = TypeVar("Plan", bound=ClusterPlan)
-
-
-class ClusterOperation(Protocol[Plan]):
+class ClusterOperation[Plan: ClusterPlan](Protocol):
     """An Operation that needs a ClusterContext. Both methods raise StandfastError."""
 
     def plan(self, context: ClusterContext) -> Plan:

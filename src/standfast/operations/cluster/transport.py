@@ -6,15 +6,13 @@ Keys, passwords and configurations travel on standard input, never as arguments.
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Future, wait
 from threading import Event, Thread
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from msgspec import Struct, json
 
 from standfast.decoding import UnreadableError, collapse_to_line
 from standfast.errors import StandfastError, UnreachableError
 from standfast.wire.steps import node_steps
-
-T = TypeVar("T")
 
 STEP_S_MAX = 180.0
 WAIT_REPORT_S = 2.0
@@ -81,7 +79,7 @@ class NodeAccess:
         """Connect to the nodes without prompting, and return those that can be reached."""
         return self._transport.list_reachable(list(nodes))
 
-    def map(
+    def map[T](
         self, nodes: Iterable[str], work: Callable[[str], T], on_wait: Callable[[], None] = lambda: None
     ) -> dict[str, T]:
         """Call `work` for all nodes in parallel and wait for all. Raises one StandfastError with every failure.

@@ -118,7 +118,7 @@ class ConfigChange(Struct, frozen=True, kw_only=True):
             if (step.stops and step.outage_ms != 0) or step.what in {"stop", "restart", "relocate"}
         ]
 
-    def has_same_effects(self, other: "ConfigChange") -> bool:
+    def has_same_effects(self, other: ConfigChange) -> bool:
         """Return True if whoever accepted the other change need not be asked about this one."""
         mine, theirs = (
             (change.changes, change.list_interruptions(), change.plan.decisions if change.plan else ())

@@ -96,4 +96,4 @@ def assert_findings(translation, *beginnings):
     """Check that the findings that are not exact begin with these texts. Skip the one that all promotable clones have."""
     found = [one for one in list_inexact(translation) if "does not replace a working primary" not in one]
     assert len(found) == len(beginnings), found
-    assert all(map(str.startswith, found, beginnings)), found
+    assert all(map(str.startswith, found, beginnings, strict=False)), found

@@ -100,7 +100,7 @@ class LegacyConnection:
             try:
                 async with asyncio.timeout(self._silence_s):
                     document = await self._receive()
-            except (TimeoutError, UnreadableError):
+            except TimeoutError, UnreadableError:
                 await self._line.send(serialize_document(Tag(NOTHING_VALID)))
                 return
             if document is None:
@@ -171,7 +171,7 @@ class LegacyConnection:
         batches = self._node.batches
         try:
             batch_id = batches.start_batch(batch, self._client.name)
-        except (BatchQueueFullError, OSError):
+        except BatchQueueFullError, OSError:
             await self._handle_event(session.EffectFailed())
             return
         if not waits:

@@ -104,7 +104,7 @@ class ClusterModule:
         """This node's cluster.conf, None where there is none that can be read."""
         try:
             return self._read_conf()
-        except (call.FunctionError, OSError):
+        except call.FunctionError, OSError:
             return None
 
     async def status(self) -> Tag:

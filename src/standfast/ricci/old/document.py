@@ -31,18 +31,18 @@ class Tag(Struct, frozen=True):
 
     name: str
     attributes: dict[str, str] = {}
-    children: tuple["Tag", ...] = ()
+    children: tuple[Tag, ...] = ()
     text: str = ""
 
     def get(self, name: str) -> str:
         """The attribute's value, "" where it is not there."""
         return self.attributes.get(name, "")
 
-    def all(self, *names: str) -> tuple["Tag", ...]:
+    def all(self, *names: str) -> tuple[Tag, ...]:
         """The children of these names, in order."""
         return tuple(child for child in self.children if child.name in names)
 
-    def first(self, name: str) -> "Tag | None":
+    def first(self, name: str) -> Tag | None:
         """The first child of this name."""
         return next(iter(self.all(name)), None)
 

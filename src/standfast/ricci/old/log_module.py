@@ -59,7 +59,7 @@ def parse_journal_lines(lines: str, now_s: int) -> Iterator[Tag]:
         try:
             entry = from_json(line, JournalEntry, bytes_max=LINE_BYTES_MAX)
             written_s = int(entry.time_us) // 1_000_000
-        except (UnreadableError, ValueError):
+        except UnreadableError, ValueError:
             continue
         said = entry.message
         text = bytes(b & 255 for b in said).decode(errors="replace") if isinstance(said, list) else said or ""

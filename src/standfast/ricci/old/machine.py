@@ -74,7 +74,7 @@ async def query_cluster_status(machine: Machine) -> Status | None:
     """Return the cluster as this node's daemon sees it; None: it does not run, or is silent."""
     try:
         answer = await ask_daemon(Path(machine.paths.control_socket), GetStatus(), STATUS_S_MAX)
-    except (OSError, UnreachableError):  # the former also in time-outs
+    except OSError, UnreachableError:  # the former also in time-outs
         return None
     return answer if isinstance(answer, Status) else None
 

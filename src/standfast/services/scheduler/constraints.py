@@ -64,11 +64,11 @@ class Fit(Struct, frozen=True):
         """Whether all tracked health checks are known to pass."""
         return not self.awaits_check and not any(self.failed_checks)
 
-    def is_harmless(self, present: "Fit") -> bool:
+    def is_harmless(self, present: Fit) -> bool:
         """Return True if the instance could start here at once, and a move would displace or lose no other."""
         return not (self.displaces or self.is_early or self.loses_follower(present))
 
-    def loses_follower(self, present: "Fit") -> bool:
+    def loses_follower(self, present: Fit) -> bool:
         """Return True if a move here from the present node would stop a follower or repeat its failure."""
         return self.has_failed_follower or not set(self.stranded) <= set(present.stranded)
 

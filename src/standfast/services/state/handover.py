@@ -142,13 +142,13 @@ class Handovers:
         )
 
     @cached_property
-    def _holders(self) -> "_ResourceHolderIndex":
+    def _holders(self) -> _ResourceHolderIndex:
         return _ResourceHolderIndex(
             filter(may_run_removed_resources, filter(attrgetter("leftovers"), self._records))
         )
 
     @cached_property
-    def _unblocked_holders(self) -> "_ResourceHolderIndex":
+    def _unblocked_holders(self) -> _ResourceHolderIndex:
         """The holders that release their resources without waiting for another service."""
         holders = self._holders.by_name.values()
         return _ResourceHolderIndex(

@@ -7,7 +7,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Mapping
 from itertools import compress
 from operator import attrgetter, is_not
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from standfast.services.identity_cache import cache_by_identity
 
@@ -21,20 +21,18 @@ class Named(Protocol):
         ...
 
 
-R = TypeVar("R", bound=Named)
-
 CACHE_THRESHOLD = 100  # with at least this many records, caching is faster than a full scan
 
 _name = attrgetter("name")
 
 
-def find_by_name(records: tuple[R, ...], name: str) -> R | None:
+def find_by_name[R: Named](records: tuple[R, ...], name: str) -> R | None:
     """Return the record with this name, or None."""
     at = bisect_left(records, name, key=_name)
     return records[at] if at < len(records) and records[at].name == name else None
 
 
-def upsert_record(records: tuple[R, ...], record: R) -> tuple[R, ...]:
+def upsert_record[R: Named](records: tuple[R, ...], record: R) -> tuple[R, ...]:
     """Return the records with `record` inserted, replacing any record of the same name."""
     at = bisect_left(records, record.name, key=_name)
     rest = at + 1 if at < len(records) and records[at].name == record.name else at
@@ -43,25 +41,27 @@ def upsert_record(records: tuple[R, ...], record: R) -> tuple[R, ...]:
     return tuple(listed)
 
 
-def remove_by_name(records: tuple[R, ...], name: str) -> tuple[R, ...]:
+def remove_by_name[R: Named](records: tuple[R, ...], name: str) -> tuple[R, ...]:
     """Return the records without the one that has this name."""
     at = bisect_left(records, name, key=_name)
     return (*records[:at], *records[at + 1 :]) if at < len(records) and records[at].name == name else records
 
 
-def select_by_names(records: tuple[R, ...], names: Iterable[str]) -> tuple[R, ...]:
+def select_by_names[R: Named](records: tuple[R, ...], names: Iterable[str]) -> tuple[R, ...]:
     """Return the records with these names. Every update copies its tuple, so batch updates work on such a subset."""
     found = (find_by_name(records, name) for name in sorted(set(names)))
     return tuple(record for record in found if record is not None)
 
 
-def select_by_prefix(records: tuple[R, ...], prefix: str) -> tuple[R, ...]:
+def select_by_prefix[R: Named](records: tuple[R, ...], prefix: str) -> tuple[R, ...]:
     """Return the records whose names begin with a non-empty prefix."""
     end = prefix[:-1] + chr(ord(prefix[-1]) + 1)
     return records[bisect_left(records, prefix, key=_name) : bisect_left(records, end, key=_name)]
 
 
-def replace_subset(records: tuple[R, ...], before: tuple[R, ...], after: tuple[R, ...]) -> tuple[R, ...]:
+def replace_subset[R: Named](
+    records: tuple[R, ...], before: tuple[R, ...], after: tuple[R, ...]
+) -> tuple[R, ...]:
     """Return the records with the subset `before` replaced by `after`."""
     if before is after:
         return records
@@ -74,7 +74,7 @@ def replace_subset(records: tuple[R, ...], before: tuple[R, ...], after: tuple[R
     return tuple(listed)
 
 
-def find_changed_records(before: tuple[R, ...], after: tuple[R, ...]) -> list[R]:
+def find_changed_records[R: Named](before: tuple[R, ...], after: tuple[R, ...]) -> list[R]:
     """Return the records in `after` that are not in `before`, compared by identity; usually there are few."""
     if len(before) == len(after):
         return [after[at] for at in _find_changed_indexes(before, after)]
@@ -82,7 +82,7 @@ def find_changed_records(before: tuple[R, ...], after: tuple[R, ...]) -> list[R]
     return [record for record in after if id(record) not in same]
 
 
-def find_incremental_changes(before: tuple[R, ...], after: tuple[R, ...]) -> list[R] | None:
+def find_incremental_changes[R: Named](before: tuple[R, ...], after: tuple[R, ...]) -> list[R] | None:
     """Return the added and changed records, or None if one was removed and derived data must be rebuilt."""
     if before is after:
         return []
@@ -99,7 +99,7 @@ def find_incremental_changes(before: tuple[R, ...], after: tuple[R, ...]) -> lis
     return updates if len(before) + added == len(after) else None
 
 
-def make_earliest_time_finder(
+def make_earliest_time_finder[R: Named](
     time_of: Callable[[R], int | None],
 ) -> Callable[[tuple[R, ...], int], int | None]:
     """Return a function that finds the earliest `time_of` after a given time. Few of the records have one.
@@ -139,7 +139,7 @@ def _find_changed_indexes(before: tuple[Named, ...], after: tuple[Named, ...]) -
 
 
 def _compare_by_identity(before: tuple[Named, ...], after: tuple[Named, ...]) -> tuple[int, ...]:
-    return tuple(compress(range(len(after)), map(is_not, before, after)))
+    return tuple(compress(range(len(after)), map(is_not, before, after, strict=False)))
 
 
 _compare_cached = cache_by_identity(_compare_by_identity)

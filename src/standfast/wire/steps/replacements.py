@@ -61,7 +61,7 @@ class Replacement(Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_installed: bool = False
     is_finished: bool = False
     is_confirmed: bool = False  # the old data are partly deleted, or remain on some nodes
-    earlier: "Replacement | None" = None  # the journal that applies again if this one is canceled
+    earlier: Replacement | None = None  # the journal that applies again if this one is canceled
 
     def is_committed(self, clone: ReplicaStatus) -> bool:
         """Return True if the cluster has recorded the new data."""

@@ -50,7 +50,7 @@ class Entry(Struct, frozen=True, kw_only=True):
     parameters: Mapping[str, str] = {}  # the others have their declared defaults
     variables: Mapping[str, str] = {}  # added to the agent's environment
     setup: str = ""  # only what the manual asks of an administrator, which is nothing below /run
-    surroundings: Callable[["Node"], AbstractContextManager[object]] = nullcontext  # entered before `setup`
+    surroundings: Callable[[Node], AbstractContextManager[object]] = nullcontext  # entered before `setup`
     serves: str  # succeeds if, and only if, a client is served
     fault: str = ""  # takes away a disk or a daemon that the running resource uses
     slow_down: str = ""  # delays the next answer to the deepest monitor by more than 5 seconds

@@ -71,7 +71,7 @@ class Scene:
             commands = tuple(f"ended {n} {name} ok" for n, name, _ in self._list_work())
         return waves
 
-    def update(self, *services: str) -> "Scene":
+    def update(self, *services: str) -> Scene:
         version = self.state.config.config_version + 1
         config = build_config(services, version)
         request = ConfigRequest(id=f"v{version}", asked_by=1, document=f"version {version}", cluster=config)

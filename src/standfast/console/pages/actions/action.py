@@ -71,7 +71,7 @@ class Action(Struct, frozen=True, kw_only=True):
     forecast: tuple[str, ...] | None = None
     node: str = ANYWHERE
     fields: tuple[ActionField, ...] = ()
-    followed_by: tuple["Action", ...] = ()
+    followed_by: tuple[Action, ...] = ()
     notes: tuple[str, ...] = ()
     targets: tuple[str, ...] = ()
     target: str = ""

@@ -7,7 +7,7 @@ import os
 import re
 from asyncio import to_thread
 from functools import partial
-from typing import Literal, TypeVar
+from typing import Literal
 
 from starlette.responses import Response
 
@@ -36,8 +36,6 @@ SERVICES, CONSTRAINTS, FENCING, SETTINGS, TEXT = "services", "constraints", "fen
 NODES, REVIEW = "nodes", "review"
 _TAB_SECTIONS = (SERVICES, CONSTRAINTS, FENCING)  # in a cluster, these are edited on its own tabs
 _AGENT_NAME = re.compile(r"\w[\w.:-]*")  # never a path, because reading the metadata runs the agent
-
-T = TypeVar("T")
 
 
 def build_editor_endpoints(
@@ -197,7 +195,7 @@ async def fetch_agent_metadata(
     return await _query_agents(visit, name, AgentMetadata, is_fencing=is_fencing)
 
 
-async def _query_agents(
+async def _query_agents[T](
     visit: RequestContext, name: str | None, kind: type[T], *, is_fencing: bool
 ) -> tuple[T | None, str]:
     """Ask a node about its agents, or the console's own host when editing offline."""

@@ -6,7 +6,7 @@ really is (file, command, address, device) stay, so an observer can follow it th
 
 from collections.abc import Callable, Sequence
 from enum import StrEnum
-from typing import Protocol, TypeVar, assert_never
+from typing import Protocol, assert_never
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -19,16 +19,15 @@ MISSING_TYPE = "notinstalled"  # a resource type for which no node has an agent
 REQUIRES_QUORUM = ("requires", "quorum")
 
 Services = tuple[ResourceElement, ...]
-T = TypeVar("T")
 
 
 class RandomSource(Protocol):
     """The methods of random.Random that are used here."""
 
-    def choice(self, items: Sequence[T], /) -> T:
+    def choice[T](self, items: Sequence[T], /) -> T:
         """Return one of the items."""
 
-    def sample(self, items: Sequence[T], count: int, /) -> list[T]:
+    def sample[T](self, items: Sequence[T], count: int, /) -> list[T]:
         """Return `count` of the items in random order."""
 
 

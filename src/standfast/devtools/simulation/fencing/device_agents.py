@@ -57,7 +57,7 @@ class DeviceAgents:
         )
         self._send_next_request(work, None)
 
-    def _send_next_request(self, work: "_FenceAttempt", answer: DeviceResponse | None) -> None:
+    def _send_next_request(self, work: _FenceAttempt, answer: DeviceResponse | None) -> None:
         """Send the next device request, unless the procedure has finished."""
         assert work.procedure is not None
         try:
@@ -79,23 +79,23 @@ class DeviceAgents:
 
         self._time.call_in(self._sockets.get_response_time_ms(question), answered)
 
-    def _handle_victim_powered_off(self, work: "_FenceAttempt") -> None:
+    def _handle_victim_powered_off(self, work: _FenceAttempt) -> None:
         """Handle a victim that is powered off and has yet to be powered on again."""
         self._record_attempt_result(work, ok=True)
         work.is_off = True
         self._notify_daemon(work, FenceAttemptEnded(work.attempt, True, "", giving_back=True))
 
-    def _finish_attempt(self, work: "_FenceAttempt", reason: str) -> None:
+    def _finish_attempt(self, work: _FenceAttempt, reason: str) -> None:
         if not work.is_off:
             self._record_attempt_result(work, ok=not reason)
         self._notify_daemon(work, FenceAttemptEnded(work.attempt, not reason, reason))
 
-    def _record_attempt_result(self, work: "_FenceAttempt", *, ok: bool) -> None:
+    def _record_attempt_result(self, work: _FenceAttempt, *, ok: bool) -> None:
         work.daemon.attempts.discard(work.attempt)
         self._counts[f"fencing: {'done' if ok else 'failed'}"] += 1
         self._chronicle.append(FenceEnded(self._time.now_ms, work.machine.nodeid, work.attempt[0], ok))
 
-    def _notify_daemon(self, work: "_FenceAttempt", ended: FenceAttemptEnded) -> None:
+    def _notify_daemon(self, work: _FenceAttempt, ended: FenceAttemptEnded) -> None:
         self._feed(work.machine, work.daemon.incarnation, ended)
 
 

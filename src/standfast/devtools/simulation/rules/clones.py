@@ -3,11 +3,9 @@
 Pure.
 """
 
-# mypy: disable-error-code="explicit-override"
-# typing.override needs Python 3.12.
-
 from collections.abc import Iterator
 from math import inf
+from typing import override
 
 from standfast.conf.instances import is_copy, make_primary_name
 from standfast.devtools.simulation import chronicle as steps
@@ -30,6 +28,7 @@ class InstanceCount(InstanceRule):
 
     name = "K1"
 
+    @override
     def check_start(self, instance: Instance) -> Iterator[str]:
         """Count the other instances."""
         clones = [service.clone for service in instance.list_definitions() if service.clone]
@@ -55,6 +54,7 @@ class Promotion(InstanceRule):
 
     name = "K2"
 
+    @override
     def check_start(self, instance: Instance) -> Iterator[str]:
         """Check the copy and its score."""
         if not instance.is_primary:
@@ -79,6 +79,7 @@ class Promotion(InstanceRule):
             ):
                 yield f"{instance} is promoted before {lost} is fenced"
 
+    @override
     def check_step(self, step: Step) -> Iterator[str]:
         """Check that a stop does not end a role that no agent was asked to give up."""
         if isinstance(step, steps.RoleChanged) and step.truth is None:
@@ -101,6 +102,7 @@ class Notifications(InstanceRule):
             _Notice, tuple[Instance, int]
         ] = {}  # with the acting instance and the time of its action
 
+    @override
     def check_start(self, instance: Instance) -> Iterator[str]:
         """Check a start or promotion. Copies that start together are not notified beforehand."""
         if instance.is_primary:
@@ -109,6 +111,7 @@ class Notifications(InstanceRule):
             instance, AgentOperation.START, started_by_ms=instance.decision.at_ms - LAG_MS
         )
 
+    @override
     def check_stop(self, instance: Instance) -> Iterator[str]:
         """Check a stop or demotion, except the stop that replaces a failed demotion."""
         if instance.is_primary:
@@ -116,6 +119,7 @@ class Notifications(InstanceRule):
         elif (make_primary_name(instance.service), instance.nodeid) not in self.instances.present:
             yield from self._check_action(instance, AgentOperation.STOP)
 
+    @override
     def check_step(self, step: Step) -> Iterator[str]:
         """Record notifications, and check those that follow an action."""
         if isinstance(step, steps.StopDecided | steps.AgentCalled | steps.RoleChanged | steps.PowerOff):
@@ -207,6 +211,7 @@ class OneAtATime(InstanceRule):
             set()
         )  # copies that an operator has restarted by name since the cluster was idle
 
+    @override
     def check_step(self, step: Step) -> Iterator[str]:
         """Track which copies are restarting."""
         match step:
@@ -233,12 +238,14 @@ class OneAtATime(InstanceRule):
                 pass
         yield from ()
 
+    @override
     def check_start(self, instance: Instance) -> Iterator[str]:
         """Check that no other copy of an ordered clone is starting."""
         for other in self._list_ordered_peers(instance):
             if instance.started_ms == other.started_ms == other.stop_began_ms == inf:
                 yield f"{instance} of an ordered clone starts together with {other}"
 
+    @override
     def check_stop(self, instance: Instance) -> Iterator[str]:
         """Check that no other copy is restarting, or stopping in an ordered clone."""
         if (

@@ -3,11 +3,9 @@
 Pure.
 """
 
-# mypy: disable-error-code="explicit-override"
-# typing.override needs Python 3.12.
-
 from collections.abc import Iterator
 from math import inf
+from typing import override
 
 from standfast.conf.instances import make_primary_name
 from standfast.conf.policy_model import AttributeRule, Constraint, OnFail, Relation, Role
@@ -26,6 +24,7 @@ class Colocation(InstanceRule):
 
     name = "R1"
 
+    @override
     def check_start(self, instance: Instance) -> Iterator[str]:
         """Check the instance as a follower and as a leader."""
         instances = self.instances
@@ -53,6 +52,7 @@ class Separation(InstanceRule):
 
     name = "R2"
 
+    @override
     def check_start(self, instance: Instance) -> Iterator[str]:
         """Check the rules of both sides."""
         for other in self.instances.present.values():
@@ -77,6 +77,7 @@ class NodeRequirements(InstanceRule):
 
     name = "R3"
 
+    @override
     def check_start(self, instance: Instance) -> Iterator[str]:
         """Check the attributes as replicated at the decision, and the demand of everything that is on the node."""
         for rule in instance.list_requirements():
@@ -97,6 +98,7 @@ class StartOrder(InstanceRule):
 
     name = "R4"
 
+    @override
     def check_start(self, instance: Instance) -> Iterator[str]:
         """Look for a provider of each dependency."""
         if instance.started_ms < inf:  # a change of a running service
@@ -117,6 +119,7 @@ class StopOrder(InstanceRule):
 
     name = "R5"
 
+    @override
     def check_stop(self, instance: Instance) -> Iterator[str]:
         """Look for dependents that are left without a provider."""
         instances = self.instances
@@ -159,6 +162,7 @@ class FailurePolicy(InstanceRule):
 
     name = "R6"
 
+    @override
     def check_stop(self, instance: Instance) -> Iterator[str]:
         """Check that a decision, a change, a failed demotion or a loss of quorum accounts for the stop."""
         service, *changed = set(instance.list_definitions())

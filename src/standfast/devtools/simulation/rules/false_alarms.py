@@ -3,13 +3,11 @@
 Pure.
 """
 
-# mypy: disable-error-code="explicit-override"
-# typing.override needs Python 3.12.
-
 from collections import defaultdict
 from collections.abc import Iterator
 from itertools import product
 from math import inf
+from typing import override
 
 from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
 from standfast.conf.instances import get_configured_name
@@ -48,6 +46,7 @@ class FalseAlarm(InstanceRule):
         self._nodes: dict[str, NodeId] = {}
         self._events: defaultdict[str, set[str]] = defaultdict(set)  # by service or node; "" for the cluster
 
+    @override
     def check_step(self, step: steps.Step) -> Iterator[str]:
         """Collect the causes, and check each status. That of a faulty node may be out of date."""
         self._now_ms = step.at_ms

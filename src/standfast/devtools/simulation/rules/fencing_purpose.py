@@ -3,10 +3,8 @@
 Pure.
 """
 
-# mypy: disable-error-code="explicit-override"
-# typing.override needs Python 3.12.
-
 from collections.abc import Iterator
+from typing import override
 
 from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.rules.instances import InstanceRule, Instances
@@ -30,6 +28,7 @@ class FencingPurpose(InstanceRule):
             set()
         )  # by a policy or a command, until they lose power or the cluster is idle
 
+    @override
     def check_step(self, step: steps.Step) -> Iterator[str]:
         """Follow the operators' decisions, and check each fencing."""
         nodes = [nodeid for nodeid, _ in self.instances.faults.setup.disks]

@@ -8,6 +8,7 @@ Pure.
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from math import inf
+from typing import override
 
 from msgspec import Struct
 
@@ -48,7 +49,8 @@ class Instance(Struct, kw_only=True, eq=False):
     is_stuck: bool = False  # a stop has failed
     is_leftover: bool = False  # a new daemon cannot adopt it
 
-    def __str__(self) -> str:  # type: ignore[explicit-override]
+    @override
+    def __str__(self) -> str:
         return f"{self.name} on node {self.nodeid}"
 
     @property

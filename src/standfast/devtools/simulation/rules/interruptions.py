@@ -5,12 +5,10 @@ A cause counts until the cluster is idle again. Nothing here uses the scheduler'
 Pure.
 """
 
-# mypy: disable-error-code="explicit-override"
-# typing.override needs Python 3.12.
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator
 from math import inf
+from typing import override
 
 from msgspec.structs import replace
 
@@ -75,6 +73,7 @@ class NeedlessInterruption(InstanceRule):
         self._known: set[tuple[Key, bool]] = set()  # failed starts and stops since the last event
         self._interrupted: defaultdict[Key, list[int]] = defaultdict(list)  # since the last event
 
+    @override
     def check_stop(self, instance: Instance) -> Iterator[str]:
         """Look for the cause, the plan, and earlier interruptions."""
         if not _is_healthy(instance, self.instances):
@@ -96,6 +95,7 @@ class NeedlessInterruption(InstanceRule):
         if now_ms - first_ms >= AGAIN_MS or len(times) > REACTIONS_MAX:
             yield f"{instance} is interrupted again, although nothing new has happened since {first_ms} ms"
 
+    @override
     def check_step(self, step: Step) -> Iterator[str]:
         """Collect the causes."""
         if isinstance(step, steps.ConditionsChanged):
@@ -265,6 +265,7 @@ class RestartInPlace(InstanceRule):
         self._restarted: ServiceName | None = None
         self._interrupted: list[Instance] = []
 
+    @override
     def check_stop(self, instance: Instance) -> Iterator[str]:
         """Collect the healthy instances that are interrupted."""
         if (
@@ -275,6 +276,7 @@ class RestartInPlace(InstanceRule):
             self._interrupted.append(instance)
         yield from ()
 
+    @override
     def check_step(self, step: Step) -> Iterator[str]:
         """Follow the period between two idle states, and judge it if it had one cause and changed no placement."""
         match step:
@@ -343,6 +345,7 @@ class NeedlessCopyInterruption(InstanceRule):
         self._subjects: set[str] = set()  # nodes and services with a cause since the cluster was idle
         self._changed: set[Instance] = set()  # whose turn came while their definition was outdated
 
+    @override
     def check_stop(self, instance: Instance) -> Iterator[str]:
         """Look for a cause on the copy's node, a request, or a changed definition."""
         if (
@@ -355,6 +358,7 @@ class NeedlessCopyInterruption(InstanceRule):
         ):
             yield f"{instance} is interrupted, although it is up to date and nothing has happened to it"
 
+    @override
     def check_step(self, step: Step) -> Iterator[str]:
         """Collect the causes."""
         self._subjects.update(f"node{nodeid}" for nodeid in self.instances.faults.disturbed)
@@ -415,6 +419,7 @@ class EarlyFailback(InstanceRule):
         ] = {}  # for a failback, whose target cannot have been lost since
         self._are_clocks_exact = True
 
+    @override
     def check_step(self, step: Step) -> Iterator[str]:
         """Compare the time of each failback with the boot of its target."""
         match step:
@@ -473,6 +478,7 @@ class NeedlessFencing(InstanceRule):
         ] = {}  # by paused node: the peers that it still takes for lost
         self._resumed_ms: dict[NodeId, int] = {}
 
+    @override
     def check_step(self, step: Step) -> Iterator[str]:
         """Check each fencing, and each decision to fence a member."""
         if (key := find_failure(step)) is not None:

@@ -1,15 +1,11 @@
 """The sequencer's judgement, with times that are numbers and outlets that keep what was written."""
 
-from typing import TypeVar
-
 from standfast.engine.contract import Message, Notice
 from standfast.engine.flow import INBOX_BYTES_MAX
 from standfast.engine.local import frames
 from standfast.engine.local.sequencer_core import ClientConnection, SequencerCore
 from standfast.ids import NodeId
 from standfast.membership.view import Departure, DepartureReason, View
-
-T = TypeVar("T")
 
 ONE, TWO = NodeId(1), NodeId(2)
 TOKEN_MS = 1000
@@ -50,7 +46,7 @@ class Client:
             self._answered = len(pings)
             self.send(frames.Pong(pings[-1].number))
 
-    def told(self, kind: type[T]) -> list[T]:
+    def told[T](self, kind: type[T]) -> list[T]:
         return [frame for frame in self.outlet.frames if isinstance(frame, kind)]
 
 

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
+from typing import override
 
 from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
 from standfast.cluster.state import CancelHaltRequest, ClusterState
@@ -103,6 +104,7 @@ class FenceSubsystem(Subsystem):
             compute_credit_s=compute_credit_s,
         )
 
+    @override
     async def run(self) -> None:
         """Check the fence devices and the router, and run the power probe, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
@@ -121,10 +123,12 @@ class FenceSubsystem(Subsystem):
         await self._wait_for_disks()
         return await self._devices.unfence(node, cancel)
 
+    @override
     async def close(self, _exit_reason: ExitReason) -> None:
         """Cancel the attempts in progress."""
         self.attempts.cancel_all()
 
+    @override
     def handle_state_change(self) -> None:
         """Notify the fencing components of a possible state change."""
         state = self._get_participant().session.state

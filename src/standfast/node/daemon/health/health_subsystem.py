@@ -4,6 +4,7 @@ import asyncio
 import re
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import override
 
 from msgspec.structs import replace
 
@@ -227,6 +228,7 @@ class HealthSubsystem(Subsystem):
         boot_copy.on_change = drift.on_change = readiness.on_change = self._watch.report_changes
         warnings.on_state_change = self._watch.report_changes
 
+    @override
     async def run(self) -> None:
         """Check and report until cancelled."""
         call_in_background(self._disks.run_forever)

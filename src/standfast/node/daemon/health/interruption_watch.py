@@ -6,6 +6,7 @@ frozen, so that the status monitor, whose failures cause a recovery, does not ru
 
 import asyncio
 import time
+from typing import override
 
 from standfast.cluster.node_work import REASON_CHARS_MAX
 from standfast.decoding import collapse_to_line
@@ -47,6 +48,7 @@ class InterruptionWatch(Subsystem):
         self._failures: dict[ServiceName, str] = {}  # of the watched services
         self._reported: dict[ServiceName, ResourceState] = {}
 
+    @override
     def handle_state_change(self) -> None:
         """Wake the loop if a service has changed. No probe may overlap with an operation."""
         participant = self._runtime.get_participant()
@@ -58,6 +60,7 @@ class InterruptionWatch(Subsystem):
                 self._watched.pop(name).set_result(None)
                 self._failures.pop(name, None)
 
+    @override
     async def run(self) -> None:
         """Report after each change, until cancelled. A report that has become wrong is withdrawn without delay."""
         try:

@@ -10,6 +10,7 @@ import socket
 import struct
 from contextlib import closing, suppress
 from pathlib import Path
+from typing import override
 
 from standfast.checksums import compute_checksum
 from standfast.cluster.participant import Participant
@@ -42,6 +43,7 @@ class LinkAndMountWatch(Subsystem):
         self._returns = LinkReturns()
         self._links = LinkWatch(self._note_link_event)
 
+    @override
     async def run(self) -> None:
         """Poll links and mounts after a link event, and while a repair is awaited, until cancelled.
 
@@ -74,6 +76,7 @@ class LinkAndMountWatch(Subsystem):
                 reported, again_at = seen, loop.time() + PAUSE_S
                 self._dispatcher.dispatch(LinksAndMountsChecked(seen=seen))
 
+    @override
     async def close(self, _exit_reason: ExitReason) -> None:
         """Stop listening for link events."""
         self._links.close()

@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
+from typing import override
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -121,10 +122,12 @@ class ReadinessSubsystem(Subsystem):
             self._check_again,
         )
 
+    @override
     def start(self) -> None:
         """Make failbacks to this node wait for its first check."""
         self._runtime.dispatcher.dispatch(ReadinessChecked(is_pending=True))
 
+    @override
     def handle_state_change(self) -> None:
         """Wake the loop if the replicated state has changed."""
         if (state := self._runtime.get_participant().session.state) is not self._seen:
@@ -133,6 +136,7 @@ class ReadinessSubsystem(Subsystem):
             self._duplicates.handle_state_change()
             self._changed.set()
 
+    @override
     async def run(self) -> None:
         """Check after changes and at intervals, until cancelled. Maintenance mode suspends this."""
         await self._check_for_failback()
@@ -160,6 +164,7 @@ class ReadinessSubsystem(Subsystem):
                 async with asyncio.timeout(min(all_at_s, retry_at_s) - time.monotonic()):
                     await self._changed.wait()
 
+    @override
     async def close(self, _exit_reason: ExitReason) -> None:
         """Kill the running checkers."""
         await self._checker.kill_children()

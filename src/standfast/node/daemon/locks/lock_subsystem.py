@@ -7,7 +7,7 @@ import signal
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import assert_never
+from typing import assert_never, override
 
 from msgspec.structs import replace
 
@@ -135,6 +135,7 @@ class LockSubsystem(Subsystem):
         self._manager.deliver(sender, message)
         self.advance()
 
+    @override
     def handle_state_change(self) -> None:
         """Grant and revoke locks as the new state requires."""
         self.advance()

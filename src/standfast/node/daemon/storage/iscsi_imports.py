@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
+from typing import override
 
 from msgspec import json
 
@@ -44,10 +45,12 @@ class IscsiImporter(Subsystem):
         self._executor = executor
         self._imported: dict[str, asyncio.Event] = {}
 
+    @override
     def start(self) -> None:
         """Import the disks of the local cluster.conf, which does not need quorum."""
         self.handle_state_change()
 
+    @override
     def handle_state_change(self) -> None:
         """Start a task for each new import."""
         for name in self._runtime.get_participant().session.config.iscsi_imports:

@@ -4,9 +4,7 @@ import asyncio
 import os
 from pathlib import Path
 from types import SimpleNamespace
-from typing import cast
-
-from typing_extensions import override
+from typing import cast, override
 
 from standfast.cluster import participant as core
 from standfast.cluster.replication.replica import Identity

@@ -11,10 +11,9 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TextIO
+from typing import TextIO, override
 
 import pytest
-from typing_extensions import override
 
 from standfast.command_line.dispatch import dispatch_command
 from standfast.ids import BootId, ServiceName
