@@ -43,11 +43,20 @@ def test_stale_copy_is_promoted_only_by_force(tmp_path):
             eventually(lambda: admin.get("/api/clusters/rig").json["services"])
             for command in ("service move db", "node stop"):
                 assert run_remotely(cluster, admin, f"standfast {command}") == 1
-            for action in (f"drain?name={node.name}", f"shutdown?name={node.name}", "move?name=service:db"):
-                page = admin.get(f"/clusters/rig/do/{action}").text
+            for action in (
+                f"do/drain?name={node.name}",
+                f"do/shutdown?name={node.name}",
+                "do/move?name=service:db",
+                f"do/stop?name=copy:db@{node.name}",
+                "several?do=move&on:service:db=yes",
+                f"several?do=reboot&on:{node.name}=yes",
+            ):
+                page = admin.get(f"/clusters/rig/{action}").text
                 assert "may lose writes" in page
                 page = admin.get(html.unescape(re.search('href="([^"]+)">Proceed anyway', page)[1])).text
                 assert ("Proceed anyway" in page, 'name="force" value="yes"' in page) == (False, True)
+            bulk_move = {"do": "move", "on:service:db": "yes", "force": "yes"}
+            assert admin.send("/clusters/rig/several", **bulk_move).status == 400
             assert node.status().clones[0].primaries == (node.name,)
             admin.send("/clusters/rig/do/move", name="service:db", force="yes", oath="yes")
             eventually(lambda: node.status().clones[0].primaries == (stale,))

@@ -45,12 +45,13 @@ class RollingReboot(Struct, eq=False):
     _cluster: str
     _asker: Requester
 
-    async def start(self, status: Status, nodes: Sequence[str]) -> bool:
+    async def start(self, status: Status, nodes: Sequence[str], *, force: bool = False) -> bool:
         """Start the rollout. Return False if every reachable ricci is too old to allow it. Raises NodeError."""
         plans = [
             (await self._run_command(rolling_reboot.build_drain_plan_command(name)))[0] for name in nodes
         ]
         command = rolling_reboot.build_start_command(status, nodes, plans, STEP_S_MAX)
+        command += ("--force",) if force else ()
         for member in self._list_reachable_members() or nodes:
             try:
                 _, errors, exit_status = await self._run_command(command, member)
@@ -149,7 +150,8 @@ class BatchRunner(Struct, eq=False):
                 names := [turn.about for turn in batch_commands if turn.returns and turn.about in members]
             ):
                 reboot = RollingReboot(self._clusters, self._commands, cluster, asker)
-                if not await reboot.start(status, names):
+                force = any("--force" in turn.arguments for turn in batch_commands)
+                if not await reboot.start(status, names, force=force):
                     await progress.print(
                         "the nodes run an older release; rebooting them without a rollout\n", is_error=False
                     )

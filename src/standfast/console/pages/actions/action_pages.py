@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from msgspec.structs import replace
 from starlette.responses import Response
 
-from standfast.command_line.predicted_losses import describe_loss_refusal
+from standfast.command_line.predicted_losses import describe_loss_refusal, may_predict_loss
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.http_errors import ConflictError, NotFoundError, RequestError
 from standfast.console.pages.actions import bulk_actions
@@ -202,9 +202,13 @@ async def show_bulk_confirmation(visit: RequestContext) -> Response:
         fields = _build_resume_fields(visit, fields["resume"])
     key, several = fields.get("do", ""), _plan_requested_action(visit, fields)
     several, found = await _predict_bulk_effects(visit, several, key, fields.get("target", ""))
+    obstacles = (found.refusal, *(outcome.text for outcome in found.skipped)) if found else ()
     return render_page(
         visit,
         "bulk_action.html",
+        can_force=not several.is_forced
+        and any("--force" in text for text in obstacles)
+        and bulk_actions.force_bulk_action(get_requested_cluster(visit), key, several) is not None,
         several=several,
         key=key,
         selection={name: value for name, value in fields.items() if name != "target"},
@@ -228,6 +232,13 @@ async def _predict_bulk_effects(
         return several, await predict_consequences(
             visit, build_preview(several.commands[0].arguments), PLAN_S
         )
+    status = get_requested_cluster(visit).status
+    if key in ("shutdown", "reboot") and status and status.maintenance is None and may_predict_loss(status):
+        plans = [build_preview(("standfast", "drain", node)) for node in several.subjects]
+        if losses := [loss for found in await _predict_separately(visit, plans) for loss in found.losses]:
+            if several.is_forced:
+                return replace(several, notes=(*several.notes, *(loss.text for loss in losses))), None
+            return several, PredictedEffects(refusal=describe_loss_refusal(losses))
     return several, None
 
 
@@ -247,7 +258,9 @@ async def start_bulk_action(visit: RequestContext) -> Response:
     """Start the action and redirect to its task page."""
     fields = await visit.read_form()
     several = _plan_requested_action(visit, fields)
-    visit.audit_action = several.title
+    visit.audit_action = several.title + (" with --force" if several.is_forced else "")
+    if several.is_forced and fields.get("oath") != "yes":
+        raise RequestError("confirmation required: data may be lost", code="oath-missing")
     if several.batch:
         task = start_service_batch(
             visit.console.commands,
@@ -306,4 +319,4 @@ def _plan_requested_action(visit: RequestContext, fields: Mapping[str, str]) -> 
             else f"no {kind} is selected; select at least one"
         )
         raise ConflictError(text, code="deed-over")
-    return found
+    return (bulk_actions.force_bulk_action(cluster, key, found) or found) if fields.get("force") else found

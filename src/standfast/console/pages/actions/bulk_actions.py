@@ -25,10 +25,11 @@ from standfast.console.work.batches import BatchCommand
 from standfast.console.work.service_batches import ServiceBatch
 from standfast.console.work.tasks import format_names
 from standfast.wire.control.protocol import CloneStatus, ServiceStatus
-from standfast.wire.protocol_versions import BULK_SINCE, JOINT_DRAIN_SINCE
+from standfast.wire.protocol_versions import BULK_SINCE, JOINT_DRAIN_SINCE, SAFE_DEFAULTS_SINCE
 
 PREVIEWS_MAX = 12  # with an earlier release, each service needs its own dry run
 _PREVIEWED_SEPARATELY = ("move", "stop", "restart")
+_FORCIBLE_KEYS = ("move", "stop", "restart", "drain", "undrain", "shutdown", "reboot")
 
 
 class BulkActionKind(Struct, frozen=True, kw_only=True):
@@ -141,6 +142,7 @@ class BulkAction(Struct, frozen=True, kw_only=True):
     batch: ServiceBatch | None = None
     commands: tuple[BatchCommand, ...] = ()
     targets: tuple[str, ...] = ()  # the nodes to which services can be moved
+    is_forced: bool = False
 
     @property
     def subjects(self) -> tuple[str, ...]:
@@ -237,6 +239,19 @@ def plan_bulk_service_action(
         batch=batch,
         commands=commands,
         targets=tuple(picture.name for picture in cluster.nodes if picture.name in targets),
+    )
+
+
+def force_bulk_action(cluster: ClusterPicture, key: str, action: BulkAction) -> BulkAction | None:
+    """Return the action with --force, or None if its commands lack that option on some member."""
+    if key not in _FORCIBLE_KEYS or not supports_protocol(cluster, SAFE_DEFAULTS_SINCE):
+        return None
+    return replace(
+        action,
+        way=replace(action.way, is_grave=True),
+        batch=action.batch and replace(action.batch, arguments=(*action.batch.arguments, "--force")),
+        commands=tuple(replace(step, arguments=(*step.arguments, "--force")) for step in action.commands),
+        is_forced=True,
     )
 
 

@@ -94,6 +94,8 @@ class _ChangeOutput(Struct, frozen=True):
     plan: Plan | None = None
     warnings: tuple[str, ...] = ()
     error: str = ""
+    code: str | int = ""  # with `text`, the error of a service command
+    text: str = ""
     services: tuple[StepOutcome, ...] = ()
 
 
@@ -116,7 +118,7 @@ def parse_dry_run_output(output: str, errors: str) -> PredictedEffects:
     return replace(
         effects,
         notes=(*change.warnings, *effects.notes),
-        refusal=change.error or effects.refusal,
+        refusal=change.text if change.code == "loss-predicted" else change.error or effects.refusal,
         skipped=tuple(service for service in change.services if service.state is StepState.SKIPPED),
     )
 
