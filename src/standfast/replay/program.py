@@ -4,6 +4,7 @@ import errno
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
+from copy import deepcopy
 from pathlib import Path
 from typing import TextIO
 
@@ -16,12 +17,13 @@ from standfast.cli.services.status_verdict import SummaryStyle
 from standfast.cli.times import TimeError, parse_past_time
 from standfast.cluster.explanation.status import build_cluster_status as status_of
 from standfast.cluster.participant import Participant
-from standfast.cluster.recording import RecordedEvent
+from standfast.cluster.recording import RecordedEvent, ReplayStep
 from standfast.command_line.declaration import Argument, Command, Invocation, Option
 from standfast.errors import ConfError
 from standfast.node.files.node_paths import build_node_paths
 from standfast.node.files.record_reader import RecordReader
 from standfast.replay.config_comparison import compare_configurations, read_alternative_config
+from standfast.replay.old_segments import ListedStep
 from standfast.replay.player import Player
 from standfast.replay.redacted_copy import write_redacted_copy
 from standfast.replay.step_text import TimelineLine, describe_replayed_step
@@ -82,9 +84,28 @@ def main(args: Invocation) -> int:
         if asked_ms is not None and not first_ms <= asked_ms <= last_ms:
             span = f"{render_time(first_ms)} to {render_time(last_ms)}"
             args.print_error(f"{render_time(asked_ms)} is outside the recording, which covers {span}")
+    status = _run_mode(args, reader, since_ms or 0, until_ms, at_ms)
+    return 1 if reader.is_damaged else status
+
+
+def _run_mode(
+    args: Invocation, reader: RecordReader, since_ms: int, until_ms: int | None, at_ms: int | None
+) -> int:
+    """Run the mode that the options select, and return the exit status."""
+    needs_replay = args.check or args.conf is not None or args.share is not None
+    probe = Player(deepcopy(reader))  # a copy, so that each warning is reported once
+    start_ms = since_ms if args.share is not None else 0
+    if needs_replay and next(probe.play(start_ms), None) is None and probe.old_until_ms:
+        args.print_error(_explain_refusal(probe))
+        return 1
     player = Player(reader)
     if at_ms is not None:
-        _print_state_at_time(player, at_ms, args.out, args.err, as_json=args.json)
+        step = _find_step_at_time(player, at_ms)
+        if isinstance(step, ListedStep):
+            args.print_error(_explain_refusal(player))
+            return 1
+        if step is not None:
+            _print_state(step.after, at_ms, args.out, args.err, as_json=args.json)
     elif args.conf is not None:
         try:
             compare_configurations(
@@ -95,7 +116,7 @@ def main(args: Invocation) -> int:
             return 1
     elif args.share is not None:
         try:
-            write_redacted_copy(player.play(since_ms or 0), args.share, _read_secrets(args.hide))
+            write_redacted_copy(player.play(since_ms), args.share, _read_secrets(args.hide))
         except OSError as failure:
             args.print_error(
                 f"{failure.filename or args.share}: {failure.strerror or failure}; no copy was made"
@@ -105,9 +126,23 @@ def main(args: Invocation) -> int:
         for _ in player.play():
             pass
     else:
-        _print_timeline(player, since_ms or 0, until_ms, args.out, as_json=args.json)
-    status = _print_summary(player, reader.warnings, args.out, args.err, is_asked=args.check)
-    return 1 if reader.is_damaged else status
+        _print_timeline(player, since_ms, until_ms, args.out, as_json=args.json)
+    if player.old_until_ms and at_ms is None:
+        shown = "it was left out" if needs_replay else "only its views, requests and decisions are listed"
+        args.err.write(f"{PROGRAM}: {_describe_old_part(player)}; {shown}\n")
+    return _print_summary(player, reader.warnings, args.out, args.err, is_asked=args.check)
+
+
+def _explain_refusal(player: Player) -> str:
+    return (
+        f"{_describe_old_part(player)}; use this option with the release that recorded it, "
+        "or omit the option to list the views, requests and decisions"
+    )
+
+
+def _describe_old_part(player: Player) -> str:
+    by = f" (release {', '.join(player.old_releases)})" if player.old_releases else ""
+    return f"the recording up to {render_time(player.old_until_ms)}{by} is too old to be replayed"
 
 
 def _read_secrets(file: str | None) -> list[str]:
@@ -132,10 +167,10 @@ def _print_timeline(
 ) -> None:
     """Print the events that changed something."""
     quorum = ""  # quorum is reported again in each view
-    for played in player.play(since_ms):
+    for step in player.play_or_list(since_ms):
         if until_ms is not None and player.now_ms > until_ms:
             return
-        for line in describe_replayed_step(played):
+        for line in step.timeline if isinstance(step, ListedStep) else describe_replayed_step(step):
             is_news = line.event != "quorum" or line.text != quorum
             quorum = line.text if line.event == "quorum" else quorum
             if is_news and player.now_ms >= since_ms:
@@ -148,14 +183,16 @@ def _format_timeline_line(line: TimelineLine) -> str:
     return f"{render_time(line.at_ms)}  {words.rstrip()}\n"
 
 
-def _print_state_at_time(player: Player, at_ms: int, out: TextIO, err: TextIO, *, as_json: bool) -> None:
-    node: Participant | None = None
-    for played in player.play(at_ms):
-        if node is not None and isinstance(played.line, RecordedEvent) and player.now_ms > at_ms:
+def _find_step_at_time(player: Player, at_ms: int) -> ReplayStep | ListedStep | None:
+    found = None
+    for step in player.play_or_list(at_ms):
+        if found is not None and isinstance(step.line, RecordedEvent) and player.now_ms > at_ms:
             break
-        node = played.after
-    if node is None:
-        return
+        found = step
+    return found
+
+
+def _print_state(node: Participant, at_ms: int, out: TextIO, err: TextIO, *, as_json: bool) -> None:
     time_s = at_ms // 1000
     found = status_of(node, time_s, addresses={}, clients=0)
     if out.isatty() and not as_json:
@@ -181,7 +218,9 @@ def _print_summary(
             f"release {releases})"
         )
         err.write(f"{PROGRAM}: {text}\n")
-    is_well = player.moments > 0 and not player.defect and player.other_ms is None
+    is_well = (
+        (player.moments > 0 or player.old_until_ms > 0) and not player.defect and player.other_ms is None
+    )
     if is_asked and is_well:
         span = f"{player.moments} events from {render_time(player.began_ms)} to {render_time(player.now_ms)}"
         out.write(f"{span}: {player.fingerprints} state fingerprints, all as recorded\n")

@@ -19,6 +19,7 @@ from standfast.cluster.participant_effects import (
 from standfast.cluster.participant_events import EntryDelivered, QuorumReported, ViewChanged
 from standfast.cluster.recording import RecordedEvent, RecordedSnapshot, ReplayStep
 from standfast.cluster.replication.replica import Session, get_coordinator
+from standfast.cluster.state import ClusterState
 from standfast.ids import NodeId
 from standfast.membership.view import View
 from standfast.services.state import proposal as service_proposal
@@ -38,14 +39,14 @@ class TimelineLine(Struct, frozen=True, kw_only=True):
 def describe_replayed_step(played: ReplayStep) -> Iterator[TimelineLine]:
     """Yield the output lines for one replayed step."""
     match played.line:
-        case RecordedSnapshot(release=release, wall_ms=at_ms):
-            yield from _describe_initial_snapshot(played, release, at_ms)
+        case RecordedSnapshot() as snapshot:
+            yield from _describe_initial_snapshot(snapshot, played)
         case RecordedEvent(event=event, wall_ms=at_ms):
             changed = list(_describe_effects(played, at_ms))
             if played.before is not None:
                 before, after = played.before.session, played.after.session
                 if isinstance(event, ViewChanged):
-                    yield _describe_view(event.view, before, at_ms)
+                    yield describe_view(event.view, before, at_ms)
                 elif isinstance(event, QuorumReported) and before.quorate is not after.quorate:
                     text = "reached" if after.quorate else "lost"
                     yield TimelineLine(at_ms=at_ms, event="quorum", subject=after.me.name, text=text)
@@ -58,14 +59,36 @@ def describe_replayed_step(played: ReplayStep) -> Iterator[TimelineLine]:
             pass
 
 
-def _describe_initial_snapshot(played: ReplayStep, release: str, at_ms: int) -> Iterator[TimelineLine]:
-    me = played.after.session.me
-    if played.after.session.view is None:
-        text = f"incarnation {me.incarnation}, release {release or 'unknown'}"
-        yield TimelineLine(at_ms=at_ms, event="daemon.started", subject=me.name, text=text)
+def describe_daemon_start(line: RecordedSnapshot) -> TimelineLine:
+    """Return the output line for the first snapshot of a daemon run."""
+    me = line.node.session.me
+    text = f"incarnation {me.incarnation}, release {line.release or 'unknown'}"
+    return TimelineLine(at_ms=line.wall_ms, event="daemon.started", subject=me.name, text=text)
+
+
+def describe_decisions(decision: Decision, state: ClusterState, at_ms: int) -> Iterator[TimelineLine]:
+    """Yield an output line for each proposal. `state` is the state before the decision."""
+    for proposal in decision.proposals:
+        subject, text = describe_decision(proposal, state)
+        yield TimelineLine(
+            at_ms=at_ms, event="decided", subject=subject, text=text, because=str(proposal.because)
+        )
+
+
+def describe_operator_request(entry: Request, state: ClusterState, at_ms: int) -> TimelineLine:
+    """Return the output line for an operator's request."""
+    request = entry.request
+    text = f"{describe_request(request, state)}, requested on {state.name_of(request.asked_by)}"
+    return TimelineLine(at_ms=at_ms, event="asked", subject=get_request_subject(request, state), text=text)
+
+
+def _describe_initial_snapshot(line: RecordedSnapshot, played: ReplayStep) -> Iterator[TimelineLine]:
+    session = played.after.session
+    if session.view is None:
+        yield describe_daemon_start(line)
     elif played.is_other:
         text = "earlier events are missing or led to a different state"
-        yield TimelineLine(at_ms=at_ms, event="record.gap", subject=me.name, text=text)
+        yield TimelineLine(at_ms=line.wall_ms, event="record.gap", subject=session.me.name, text=text)
 
 
 def _describe_effects(played: ReplayStep, at_ms: int) -> Iterator[TimelineLine]:
@@ -87,7 +110,8 @@ def _get_exit_reason(effect: Effect) -> str | None:
             return None
 
 
-def _describe_view(view: View, session: Session, at_ms: int) -> TimelineLine:
+def describe_view(view: View, session: Session, at_ms: int) -> TimelineLine:
+    """Return the output line for a new view, with the node names of the session's configuration."""
     names = {node.nodeid: node.name for node in session.config.nodes}
 
     def named(nodeid: NodeId) -> str:
@@ -106,18 +130,10 @@ def _describe_entry(
     if state is None:
         return
     match entry:
-        case Decision(proposals=proposals) if sender == get_coordinator(session):
-            for proposal in proposals:
-                subject, text = describe_decision(proposal, state)
-                yield TimelineLine(
-                    at_ms=at_ms, event="decided", subject=subject, text=text, because=str(proposal.because)
-                )
-        case Request(request=request):
-            subject, text = (
-                get_request_subject(request, state),
-                f"{describe_request(request, state)}, requested on {state.name_of(request.asked_by)}",
-            )
-            yield TimelineLine(at_ms=at_ms, event="asked", subject=subject, text=text)
+        case Decision() if sender == get_coordinator(session):
+            yield from describe_decisions(entry, state, at_ms)
+        case Request():
+            yield describe_operator_request(entry, state, at_ms)
         case Observation(fact=fact) if is_news and isinstance(fact, ServiceFact):
             text = f"{state.name_of(sender)}: {_describe_service_report(fact)}"
             yield TimelineLine(at_ms=at_ms, event="reported", subject=fact.service, text=text)

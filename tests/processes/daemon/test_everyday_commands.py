@@ -77,9 +77,7 @@ def test_commands_released_without_a_question_ask_none_on_a_terminal(stack):
 def test_terminal_never_gets_the_rhcs_table(stack):
     node = stack.owner("web")
     assert "RUNS ON" in type_command(node, "status -s web")
-    assert "RUNS ON" in type_command(
-        node, f"replay --at 2026-12-23T01:07:21+00:00 {HERE}/configuration-changed{SUFFIX}"
-    )
+    assert "RUNS ON" in type_command(node, f"replay --at 1s {HERE}/node-lost{SUFFIX}")
 
 
 def test_script_rolls_back_a_change_that_breaks_its_service(stack):

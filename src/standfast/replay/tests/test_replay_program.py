@@ -2,6 +2,8 @@
 
 import gzip
 import io
+import re
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -15,8 +17,7 @@ from standfast.node.files.record_reader import RecordReader
 
 RECORDS = Path(__file__).resolve().parents[4] / "tests" / "records"
 LOST = RECORDS / "node-lost.jsonl.gz"
-OTHER_NODE = RECORDS / "daemon-began-anew.jsonl.gz"
-MOVED = "2026-12-23T00:40:07+00:00"  # the service is on vapp2
+OTHER_NODE = RECORDS / "daemon-restarted.jsonl.gz"
 
 
 def replay(*arguments: object, prefix: str = "") -> tuple[int, str, str]:
@@ -25,6 +26,13 @@ def replay(*arguments: object, prefix: str = "") -> tuple[int, str, str]:
         "standfast replay", [str(a) for a in arguments], out, err, {"STANDFAST_PREFIX": prefix}
     )
     return status, out.getvalue(), err.getvalue()
+
+
+def find_time(event: str, text: str) -> str:
+    """Return the time of the first line of LOST's timeline that has this event and contains the text."""
+    lines = map(json.decode, replay(LOST, "--json")[1].splitlines())
+    at_ms = next(line["at_ms"] for line in lines if line["event"] == event and text in line["text"])
+    return (datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=at_ms)).isoformat(timespec="milliseconds")
 
 
 @pytest.fixture
@@ -53,7 +61,8 @@ def test_each_moment_says_what_was_decided_and_why() -> None:
 
 def test_part_of_the_time_can_be_asked_for() -> None:
     _, whole, _ = replay(LOST)
-    _, out, _ = replay(LOST, "--since", "2026-12-23T00:40:04.3+00:00", "--until", "2026-12-23T00:40:06+00:00")
+    since, until = find_time("asked", "relocate"), find_time("service.stopping", "on vapp1")
+    _, out, _ = replay(LOST, "--since", since, "--until", until)
 
     assert out in whole
     assert out.splitlines()[0].endswith("relocate service:web to vapp2, requested on vapp1")
@@ -61,7 +70,7 @@ def test_part_of_the_time_can_be_asked_for() -> None:
 
 
 def test_state_at_a_time_looks_as_status_showed_it() -> None:
-    status, out, _ = replay(LOST, "--at", MOVED)
+    status, out, _ = replay(LOST, "--at", find_time("service.started", "on vapp2"))
 
     assert status == 0
     assert "service:web" in out
@@ -72,7 +81,7 @@ def test_time_outside_of_the_record_is_told_and_the_nearest_state_shown() -> Non
     status, out, err = replay(LOST, "--at", "2031-01-01T00:00:00+00:00")
 
     assert status == 0
-    assert "is outside the recording, which covers 2026-12-23" in err
+    assert "is outside the recording, which covers 20" in err
     assert out.split("service:web")[1].split()[:2] == ["vapp1", "started"]
 
 
@@ -248,7 +257,7 @@ def test_defect_that_ended_a_daemon_is_shown(tmp_path: Path) -> None:
     status, _, err = replay(tmp_path / "record")
 
     assert status == 1
-    assert "internal error after 2026-12-23 00:40:02.610: AssertionError" in err
+    assert re.search(r"internal error after [-\d]+ [:.\d]+: AssertionError", err)
 
 
 @pytest.mark.parametrize("option", [("--at", "25:00"), ("--since", "lately"), ("--until", "")])
