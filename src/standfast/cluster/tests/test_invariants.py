@@ -23,14 +23,16 @@ def state():
     ],
 )
 def test_inconsistent_service_is_rejected(state, fields, message):
-    with pytest.raises(AssertionError, match=message):
-        check_invariants(replace(state, services=(replace(state.services[0], **fields),)))
+    for checked in (None, state):
+        with pytest.raises(AssertionError, match=message):
+            check_invariants(replace(state, services=(replace(state.services[0], **fields),)), checked)
 
 
 @pytest.mark.parametrize("field", ["members", "services", "store"])
 def test_duplicate_record_is_rejected(state, field):
-    with pytest.raises(AssertionError, match="not sorted and unique"):
-        check_invariants(replace(state, **{field: getattr(state, field) * 2}))
+    for checked in (None, state):
+        with pytest.raises(AssertionError, match="not sorted and unique"):
+            check_invariants(replace(state, **{field: getattr(state, field) * 2}), checked)
 
 
 def test_request_that_is_pending_twice_is_rejected(state):

@@ -7,6 +7,7 @@ from collections import deque
 from collections.abc import Callable
 
 from standfast.cluster import participant as core
+from standfast.cluster.invariants import check_invariants
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_effects import Effect
 from standfast.cluster.participant_events import Event, StallEnded, TimePassed
@@ -14,7 +15,7 @@ from standfast.cluster.replication.releases import get_record_name
 from standfast.node.event_loop_yielding import TimeSlice
 from standfast.node.files.recorder import ProcessedEvent, Record
 from standfast.node.services.gate import AgentCallGate
-from standfast.services.defects import IN_CORE
+from standfast.services.defects import IN_CORE, DefectBoundary
 
 StepListener = Callable[[Participant, Event, Participant], None]
 """Called after each step with the previous state, the event and the new state."""
@@ -44,6 +45,7 @@ class EventDispatcher:
         self.participant = participant
         self.steps = 0  # number of events processed
         self._on_change = on_change
+        self._checked_state = participant.session.state
         self.step_listeners: list[
             StepListener
         ] = []  # the event log and other receivers of messages between nodes
@@ -104,6 +106,14 @@ class EventDispatcher:
         if self.steps != steps:
             self._schedule_wakeup()
             self._on_change()
+            self._check_state()
+
+    def _check_state(self) -> None:
+        checked, state = self._checked_state, self.participant.session.state
+        self._checked_state = state
+        if state is not None and state is not checked:
+            with DefectBoundary("checking the cluster's state"):
+                check_invariants(state, checked)
 
     def _resume_queue_processing(self) -> None:
         self._is_resume_scheduled = False

@@ -1,18 +1,23 @@
-"""The owner of the participant tells everything that it takes in to the record, also what a defect comes of."""
+"""The dispatcher records every event, including one that triggers a defect, and reports an inconsistent state."""
 
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from standfast.cluster import participant as core
-from standfast.cluster.participant_events import EntryDelivered, Event, ViewChanged
+from standfast.cluster.participant_events import EntryDelivered, Event, TimePassed, ViewChanged
 from standfast.cluster.replication.replica import Identity
+from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.conf.load import load
 from standfast.ids import BootId, Incarnation, NodeId
 from standfast.membership.view import View
 from standfast.node.daemon.participant_loop import EventDispatcher
+from standfast.node.files.incidents import DEFECT_FILE, IncidentWarnings
+from standfast.node.files.log_queue import FILE_QUEUE
 from standfast.node.files.recorder import ProcessedEvent
 from standfast.node.services.gate import AgentCallGate
+from standfast.services.defects import DefectBoundary
 
 ME = NodeId(1)
 CONF = b"""<cluster name="c" config_version="1"><clusternodes><clusternode name="n" nodeid="1"/></clusternodes></cluster>"""
@@ -51,3 +56,32 @@ def test_record_has_each_event_and_the_one_that_ended_the_daemon() -> None:
     assert effects
     assert viewed.after is last.before is last.after
     assert nothing is None
+
+
+def test_inconsistent_state_is_reported_and_the_daemon_continues(tmp_path, monkeypatch):
+    incidents = IncidentWarnings(tmp_path)
+    monkeypatch.setattr(DefectBoundary, "reporter", incidents.report_defect)  # as the daemon configures it
+    state = ConstrainedCluster('<service name="web"/>').state
+    me = Identity(cluster="c", nodeid=ME, name="n", incarnation=Incarnation("i"), boot_id=BootId("b"))
+
+    async def list_problems(*states):
+        participant = core.create(me, load("c", CONF).cluster, "")
+        dispatcher = EventDispatcher(
+            participant, AgentCallGate(lambda: None), lambda: None, lambda: None, lambda *_: None
+        )
+        dispatcher.start(lambda _: None)
+        for one in states:
+            dispatcher.participant = replace(participant, session=replace(participant.session, state=one))
+            dispatcher.dispatch(TimePassed())
+            await dispatcher.wait_until_idle()
+        dispatcher.close()
+        assert dispatcher.steps == len(states)
+        return [fields.problem for _, fields in incidents.list_warnings()]
+
+    assert asyncio.run(list_problems(state)) == []
+    ownerless = replace(state, services=(replace(state.services[0], owner=None),))
+    assert asyncio.run(list_problems(state, ownerless, state)) == [
+        "internal error while checking the cluster's state (AssertionError in _check_service)"
+    ]
+    assert FILE_QUEUE.flush(10)
+    assert "service:web is started without an owner" in (tmp_path / DEFECT_FILE).read_text()
