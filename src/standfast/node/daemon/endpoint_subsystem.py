@@ -5,6 +5,7 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import override
 
 from msgspec.structs import replace
@@ -29,6 +30,7 @@ from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.subsystem import Subsystem
 from standfast.node.fencing.race import list_virtual_ips, probe_network
 from standfast.node.services.all_services import LocalServiceManager
+from standfast.node.services.answered_endpoints import AnsweredEndpoints
 from standfast.node.services.endpoint_monitor import EndpointMonitor, MonitoredEndpoint
 from standfast.node.services.router_watch import RouterWatch
 from standfast.node.services.stale_copy_watch import POLL_S, StaleCopyWatch
@@ -37,6 +39,7 @@ from standfast.services.instance_index import index_endpoints
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.client_reachability import LookAround, NetworkProbe
 from standfast.wire.endpoints import FAILURES, EndpointCondition, EndpointResults
+from standfast.wire.paths import paths_under
 from standfast.wire.protocol_versions import PROBATION_SINCE, ROUTER_VERDICT_SINCE
 
 PAUSE_S = 0.1  # between two updates, so that many changes share a log entry
@@ -64,6 +67,7 @@ class EndpointSubsystem(Subsystem):
         self._checks: dict[tuple[ServiceName, tuple[int, ...], Endpoint], MonitoredEndpoint] = {}
         self._reported: dict[ServiceName, EndpointResults] = {}
         self._answered: dict[ServiceName, set[Endpoint]] = {}  # kept only through a recovery
+        self._own_answers = AnsweredEndpoints(Path(paths_under(services.prefix).run_dir))
 
     @override
     def handle_state_change(self) -> None:
@@ -140,6 +144,7 @@ class EndpointSubsystem(Subsystem):
                     results.setdefault(record.name, empty).by_name[endpoint.name] = result
                 elif source is record and _has_reported_result(state, record, endpoint):
                     check.shorten_startup(time.monotonic())
+            self._own_answers.save(index_endpoints(state.config))
         if self._checks != earlier:
             self._monitor.assign(tuple(self._checks.values()))
         self._record_unanswering_services(results)
@@ -152,10 +157,16 @@ class EndpointSubsystem(Subsystem):
     def _share_answer(
         self, state: ClusterState, record: ServiceRecord, endpoint: Endpoint, check: MonitoredEndpoint
     ) -> None:
-        """Tell a check that its endpoint has answered before a recovery, or has answered another node.
+        """Tell a check that its endpoint has answered before a recovery, or has answered another daemon.
 
         Otherwise no move could follow a restart, and one observer that never had an answer would prevent a recovery.
         """
+        if record.owner == self._runtime.setup.me.nodeid and not endpoint.checks_replication:
+            is_adopted = not self._services.get_last_start_s(record.name)
+            if self._own_answers.take_inherited(record.name, endpoint) and is_adopted:
+                check.has_answered = True
+                check.shorten_startup(time.monotonic())
+            self._own_answers.record(record.name, endpoint, has_answered=check.has_answered)
         answered = self._answered.setdefault(record.name, set())
         if check.has_answered:
             answered.add(endpoint)
