@@ -44,6 +44,8 @@ class Trait(Flag):
     AUXILIARY = auto()
     # It runs a program whose protocol its monitor does not know: the daemon watches that program's ports for a hang.
     SENDS_NO_REQUEST = auto()
+    # At its connection limit, it leaves new clients unaccepted: its monitor sends no request while it serves others.
+    QUEUES_CLIENTS = auto()
 
 
 _SILENT_STORAGE = Trait.STORAGE | Trait.WRITES_NOTHING
@@ -51,7 +53,7 @@ _FILE_SYSTEM = _SILENT_STORAGE | Trait.MOUNT | Trait.FILE_SYSTEM
 _NETWORK_SETTING = Trait.PASSIVE | Trait.WRITES_NOTHING
 
 BUILTIN_TRAITS = {
-    "apache": Trait.NONE,
+    "apache": Trait.QUEUES_CLIENTS,
     "bind-mount": _SILENT_STORAGE | Trait.MOUNT,
     "clusterfs": _FILE_SYSTEM | Trait.USES_DEVICE | Trait.NEEDS_DISK | Trait.SHAREABLE,
     "cron": Trait.AUXILIARY,
@@ -69,13 +71,13 @@ BUILTIN_TRAITS = {
     "lvs-sync": Trait.NONE,
     "mariadb": Trait.NONE,
     "mysql": Trait.NONE,
-    "named": Trait.NONE,
+    "named": Trait.QUEUES_CLIENTS,
     "netfs": _FILE_SYSTEM,
     "nfsclient": _SILENT_STORAGE | Trait.REPAIRS,
     "nfsexport": _SILENT_STORAGE,
     "nfsserver": Trait.STORAGE,
-    "nginx": Trait.NONE,
-    "openldap": Trait.NONE,
+    "nginx": Trait.QUEUES_CLIENTS,
+    "openldap": Trait.QUEUES_CLIENTS,
     "podman": Trait.SENDS_NO_REQUEST,
     "pointer": _NETWORK_SETTING | Trait.HOLDS_NOTHING,
     "postgres-8": Trait.NONE,
@@ -87,9 +89,9 @@ BUILTIN_TRAITS = {
     "script": Trait.NONE,
     "service": Trait.PASSIVE | Trait.WRITES_NOTHING,
     "systemd": Trait.SENDS_NO_REQUEST,
-    "tomcat": Trait.NONE,
-    "tomcat-5": Trait.NONE,
-    "tomcat-6": Trait.NONE,
+    "tomcat": Trait.QUEUES_CLIENTS,
+    "tomcat-5": Trait.QUEUES_CLIENTS,
+    "tomcat-6": Trait.QUEUES_CLIENTS,
     "vm": Trait.GUEST,
 }
 """One row for every built-in agent."""

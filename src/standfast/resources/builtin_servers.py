@@ -361,7 +361,8 @@ REDIS = AgentDeclaration(
         ),
         SHUTDOWN_WAIT,
         replace(
-            KILL, shortdesc="Kill the server if it does not exit in time (default: only if it is durable)"
+            KILL,
+            shortdesc="Kill the server if it does not exit in time (default: if it is durable, or a hung cache)",
         ),
         SERVICE_NAME,
     ),

@@ -262,6 +262,8 @@ def _convert_os_error(error: OSError, outcome: CheckOutcome) -> ProbeError:
         text = f"TLS error: {str(error.reason or 'connection closed').lower().replace('_', ' ')}"
         return ProbeError(outcome, text, has_replied=True)
     text = (error.strerror or str(error)).lower()
+    if isinstance(error, ConnectionResetError | BrokenPipeError):  # as from nginx at its connection limit
+        return ProbeError(outcome, text, has_replied=True)
     return ProbeError(CheckOutcome.UNKNOWN if error.errno in _LOCAL_SHORTAGES else outcome, text)
 
 

@@ -177,10 +177,11 @@ def test_restored_snapshot_is_not_ignored(bench: Bench) -> None:
         (REDIS, REDIS, 0),
         pytest.param(REDIS, REDIS | {"kill": "no"}, 150, marks=pytest.mark.long),
         (CACHE, REDIS, 150),
+        pytest.param(CACHE, CACHE, 0, marks=pytest.mark.long),
     ],
-    ids=["durable", "kill=no", "started without an AOF"],
+    ids=["durable", "kill=no", "started without an AOF", "cache"],
 )
-def test_hung_server_is_killed_only_if_that_loses_nothing(
+def test_hung_server_is_killed_only_if_that_loses_no_durable_write(
     bench: Bench, started: dict[str, str], stopped: dict[str, str], expected: int
 ) -> None:
     start(bench, **started)

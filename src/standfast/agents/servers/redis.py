@@ -1,7 +1,7 @@
 """The redis resource: Redis or Valkey, which keeps every acknowledged write unless it is declared a cache.
 
 A durable server syncs each write to its append-only file (AOF) before it replies, so it may be killed. Any other
-server has some writes only in memory, so a stop waits until it has saved them.
+server has some writes only in memory, so a stop waits until it has saved them, unless it is a cache that hangs.
 
 Source: Redis's documentation, "Redis persistence", "Redis signal handling" and SHUTDOWN; redis.conf of 7.0.
 """
@@ -239,6 +239,11 @@ def _is_dataset_loaded(env: Mapping[str, str]) -> bool:
     return _replies_to_ping_with(env, b"") and not _replies_to_ping_with(env, b"-LOADING")
 
 
+def _is_hung_cache(env: Mapping[str, str]) -> bool:
+    """Return whether the server is declared a cache, and does not respond."""
+    return is_false_value(parameter(env, "durable")) and not _replies_to_ping_with(env, b"")
+
+
 def _is_refusing_writes(env: Mapping[str, str]) -> bool:
     """Return whether the server refuses writes after a disk error, which it tells only an authenticated client."""
     if (pid := find_main_pid(env)) is None:
@@ -296,7 +301,7 @@ def _stop(env: Mapping[str, str], out: TextIO) -> int:
 
     record_outcome = try_briefly(prepare_final_record, limit_s)
     is_durable = _is_running_durably(env)
-    kill = parameter(env, "kill") or ("yes" if is_durable else "no")
+    kill = parameter(env, "kill") or ("yes" if is_durable or _is_hung_cache(env) else "no")
     run_agent = _run_durable_agent if is_durable else _run_server_agent
     status = run_agent("stop", {**env, "OCF_RESKEY_kill": kill}, out)
     if status == Exit.SUCCESS:

@@ -1,11 +1,11 @@
 """Notices hung servers among the resources whose monitors send no request: processes, units and containers.
 
 A hang is reported as the resource's state. One that lasts makes its monitor fail, so the usual recovery follows.
+A server whose monitor does send a request is watched only for its connection limit, at which that request must wait.
 Source: docs/dev/decisions/endpoints.md.
 """
 
 import asyncio
-import logging
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -29,6 +29,7 @@ from standfast.node.services.port_watch import PortFinding, PortWatch, WatchedSe
 from standfast.resources.agent_call import AgentOperation
 from standfast.resources.endpoint import Endpoint
 from standfast.resources.resource import ResourceNode, iter_subtree
+from standfast.services.defects import DefectBoundary
 from standfast.services.instance_index import index_endpoints
 from standfast.services.state.record import ServiceState
 from standfast.wire.paths import paths_under
@@ -42,6 +43,7 @@ UNCHECKED_NOTES_MAX = 100  # for each node, because every change repeats all of 
 UNCHECKED = "not checked for hangs"
 
 _WATCHED_TYPES = select_builtin_types(Trait.SENDS_NO_REQUEST)
+_PROBED_TYPES = select_builtin_types(Trait.QUEUES_CLIENTS)
 _NO_SERVER = Trait.PASSIVE | Trait.AUXILIARY | Trait.WRITES_NOTHING
 _PROBLEMS = {
     QueueVerdict.OVERLOADED: "is busy, and accepts no connections on port {}",
@@ -57,8 +59,6 @@ _SUMMARIES = {
     QueueVerdict.HUNG: "accepts no connections",
     QueueVerdict.FAILED: "accepts no connections",
 }
-
-logger = logging.getLogger(__name__)
 
 
 class HangSubsystem(Subsystem):
@@ -87,18 +87,17 @@ class HangSubsystem(Subsystem):
         """Sample the servers until cancelled. A defect stops neither the samples nor the daemon."""
         while True:
             self._changed.clear()
-            servers = list(self._iter_servers())
-            try:
+            with DefectBoundary("watching the ports of servers"):
+                servers = list(self._iter_servers())
                 self._apply_findings(await self._sample_servers(servers))
-            except Exception:
-                logger.exception("ports.defect")
-                self._watch = PortWatch()
-                self._apply_findings({})
-                await asyncio.sleep(SAMPLE_S_MAX)
-            if not servers:
-                await self._changed.wait()
-            interval_s = WAITING_INTERVAL_S if self._watch.has_waiting_clients else INTERVAL_S
-            await asyncio.sleep(compute_aligned_delay_s(interval_s))
+                if not servers:
+                    await self._changed.wait()
+                interval_s = WAITING_INTERVAL_S if self._watch.has_waiting_clients else INTERVAL_S
+                await asyncio.sleep(compute_aligned_delay_s(interval_s))
+                continue
+            self._watch = PortWatch()
+            self._apply_findings({})
+            await asyncio.sleep(SAMPLE_S_MAX)
 
     async def _sample_servers(self, servers: Sequence[WatchedServer]) -> dict[WatchedServer, PortFinding]:
         def sample_servers(watch: PortWatch = self._watch) -> dict[WatchedServer, PortFinding]:
@@ -135,7 +134,8 @@ class HangSubsystem(Subsystem):
         if not endpoints and not any(map(_checks_itself, nodes)):
             self._unchecked.add(service)
         for node in nodes:
-            if node.type in _WATCHED_TYPES and (limits := _choose_limits(node, endpoints)):
+            has_probe = node.type in _PROBED_TYPES
+            if (has_probe or node.type in _WATCHED_TYPES) and (limits := _choose_limits(node, endpoints)):
                 resource = f"{node.type}:{node.name}"
                 yield WatchedServer(
                     service=service,
@@ -143,9 +143,20 @@ class HangSubsystem(Subsystem):
                     pid_file=self._paths.get_resource_pid_file(node.instance or resource),
                     start_s=tree.last_start_s,
                     limits=limits,
+                    has_probe=has_probe,
                 )
 
     def _apply_findings(self, findings: Mapping[WatchedServer, PortFinding]) -> None:
+        self._hangs.saturated = {
+            (server.service, server.resource): finding.process
+            for server, finding in findings.items()
+            if server.has_probe and finding.verdict is QueueVerdict.SATURATED
+        }
+        findings = {
+            server: finding
+            for server, finding in findings.items()
+            if not server.has_probe or finding.verdict is QueueVerdict.SATURATED
+        }
         states = {}
         for key in self._hangs.servers.keys() - {(server.service, server.resource) for server in findings}:
             self._hangs.servers[key] = Hang(self._hangs.servers[key].process)  # its stop may still need this

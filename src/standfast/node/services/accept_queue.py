@@ -7,12 +7,12 @@ one keeps its length. Progress is therefore that the queue has shrunk, or that a
 A stuck queue is a hang unless one of these explains it, in this order:
 
     starting    The server has not been seen to accept any connection, and has not had its startup period yet.
+                That is no excuse once all its threads are blocked without a timeout.
     saturated   It exchanges data on other connections of this port.
-    busy        It computes, or reads or writes files, as for a slow request or a backup.
-    saturated   It has as many connections as it ever had, and owes none an answer: idle sessions use up its limit.
+    saturated   It waits for requests on idle connections of this port, and owes none an answer.
+    busy        It computes, reads or writes files, or waits for a timer or a back end while no thread waits for a lock.
 
-A hang leads to a recovery. The weakest explanations expire after DOUBT_S: computing without I/O is then an endless
-loop, and fewer than SESSION_LIMIT_MIN idle sessions are the pooled connections of a deadlocked server.
+A hang leads to a recovery. So does being busy without I/O for DOUBT_S, which is then an endless loop or wait.
 """
 
 from collections import deque
@@ -22,18 +22,19 @@ from enum import IntEnum
 from msgspec import Struct
 
 from standfast.linux.tcp_sockets import TIME_WAIT_MS, TcpSocket, TcpState
+from standfast.linux.thread_waits import ThreadWait, WaitKind
 from standfast.resources.declaration import HANG_S
 from standfast.resources.endpoint import STARTUP_WAIT_S
 
 REPORT_S = 11  # with the sampling interval, a hang is in the status within 15 s
 BUSY_REPORT_S = 60  # a busy server that lets clients wait for less is only noted
 DOUBT_S = 240
-SESSION_LIMIT_MIN = 16
 WORK_WINDOW_S = 8  # over which a server's use of the processor and of files is averaged
 BUSY_CPU_SHARE = 0.1  # of one core; the background threads of a deadlocked server use less
 BUSY_BYTES_PER_S = 16 * 1024
 
 _OPEN = frozenset({TcpState.ESTABLISHED, TcpState.CLOSE_WAIT})
+_LOCKS = frozenset({WaitKind.BLOCKED, WaitKind.TIMED_LOCK})
 
 
 class QueueVerdict(IntEnum):
@@ -57,10 +58,32 @@ class QueueLimits(Struct, frozen=True, kw_only=True):
 
 
 class Work(Struct, frozen=True):
-    """The total that a server's processes have used so far."""
+    """The total that a server's processes have used so far, and what their threads wait for now."""
 
     cpu_s: float = 0.0
     io_bytes: int = 0
+    waits: frozenset[ThreadWait] = frozenset()
+
+    @property
+    def kinds(self) -> set[WaitKind]:
+        """The kinds of the waits. A sleep that would outlast DOUBT_S counts as blocked."""
+        return {WaitKind.BLOCKED if wait.sleep_s > DOUBT_S else wait.kind for wait in self.waits}
+
+    @property
+    def is_deadlocked(self) -> bool:
+        """Whether the threads only wait for each other, without a timeout."""
+        return self.kinds - {WaitKind.PROCESS} == {WaitKind.BLOCKED}
+
+    @property
+    def is_delayed(self) -> bool:
+        """Whether the threads only wait for timers and other servers."""
+        kinds = self.kinds - {WaitKind.PROCESS}
+        return bool(kinds) and kinds <= {WaitKind.TIMER, WaitKind.NETWORK}
+
+    def may_read(self, connections: Sequence[TcpSocket]) -> bool:
+        """Return True if a request on one of the connections may wake a thread."""
+        inodes = {found.inode for found in connections}
+        return any(wait.kind is WaitKind.UNKNOWN or wait.sockets & inodes for wait in self.waits)
 
 
 class AcceptQueue:
@@ -72,14 +95,14 @@ class AcceptQueue:
         self._stuck_s = 0.0  # since a connection last left the queue
         self._silent_s = 0.0  # the part of that since any connection has made progress
         self._no_io_s = 0.0  # the part of that without significant I/O
-        self._idle_s = 0.0  # the part of that without significant computing
-        self._owed_s = 0.0  # the part of the silence since its connections were last all idle
+        self._idle_s = 0.0  # the part of that without significant computing, or a wait that may end
+        self._owed_s = 0.0  # the part of the silence since it last waited for its clients
         self._accepted_max = 0  # the most connections that the server has had in one sample
         self._is_starting = False
         self._waiting: set[int] | None = None  # by cookie; None unless the last sample had the connections
         self._accepted: dict[int, tuple[int, int]] = {}  # the bytes that the server has read and sent
         self._inherited: set[int] | None = None  # closed connections of an earlier server on this port
-        self._work: deque[tuple[float, Work]] = deque()
+        self._work: deque[tuple[float, float, int]] = deque()  # when, processor time and bytes
 
     def needs_connections(self, length: int) -> bool:
         """Return True if the queue's new length alone does not show progress."""
@@ -117,6 +140,8 @@ class AcceptQueue:
         waiting = {found.cookie for found in connections if not found.inode and found.state in _OPEN}
         served = [found for found in connections if found.inode]
         accepted = {found.cookie: (found.received_bytes - found.queued, found.sent_bytes) for found in served}
+        has_exchanged = any(self._accepted.get(cookie, now) != now for cookie, now in accepted.items())
+        work = Work()
         if self._waiting is None:
             self._restart_timers()
         elif self._has_accepted_since(length, waiting, accepted):
@@ -124,14 +149,15 @@ class AcceptQueue:
             self._restart_timers()
         else:
             self._stuck_s += elapsed_s
-            self._record_work(measure_work(), elapsed_s)
+            if not has_exchanged:
+                work = measure_work()
+                self._record_work(work, elapsed_s)
         self._accepted_max = max(self._accepted_max, len(served))
-        self._is_starting = may_be_starting and not self.has_accepted
-        has_exchanged = any(self._accepted.get(cookie, now) != now for cookie, now in accepted.items())
+        self._is_starting = may_be_starting and not self.has_accepted and not work.is_deadlocked
         if self._is_starting or has_exchanged:
             self._silent_s = self._no_io_s = self._idle_s = self._owed_s = 0.0
-        elif 0 < len(served) == self._accepted_max and not any(map(_awaits_server, served)):
-            self._owed_s = 0.0
+        elif self._is_waiting_for_clients(served, work):
+            self._no_io_s = self._owed_s = 0.0
         self.length, self._waiting, self._accepted = length, waiting, accepted
 
     def judge(self, limits: QueueLimits) -> QueueVerdict:
@@ -140,17 +166,21 @@ class AcceptQueue:
             return QueueVerdict.SERVING
         if self._is_starting or (not self.has_accepted and self._silent_s < limits.report_s):
             return QueueVerdict.STARTING
-        if self._silent_s < limits.report_s:
+        if self._owed_s < limits.report_s:
             return QueueVerdict.SATURATED
-        has_many_sessions = len(self._accepted) >= SESSION_LIMIT_MIN
-        doubt_s = min(self._no_io_s, self._owed_s) if has_many_sessions else self._no_io_s
-        if doubt_s >= max(DOUBT_S, limits.hang_s):
+        if self._no_io_s >= max(DOUBT_S, limits.hang_s):
             return QueueVerdict.FAILED
         if self._idle_s < limits.report_s:
             return QueueVerdict.BUSY if self._stuck_s < BUSY_REPORT_S else QueueVerdict.OVERLOADED
-        if self._owed_s < limits.report_s:
-            return QueueVerdict.SATURATED
         return QueueVerdict.FAILED if min(self._idle_s, self._owed_s) >= limits.hang_s else QueueVerdict.HUNG
+
+    def _is_waiting_for_clients(self, served: Sequence[TcpSocket], work: Work) -> bool:
+        """Return True if idle connections use up the server's limit.
+
+        With fewer connections than it once had, it is not at a fixed limit, so a lock is then the likelier cause.
+        """
+        is_limited = len(served) == self._accepted_max or work.kinds.isdisjoint(_LOCKS)
+        return bool(served) and is_limited and work.may_read(served) and not any(map(_awaits_server, served))
 
     def _has_accepted_since(
         self, length: int, waiting: set[int], accepted: dict[int, tuple[int, int]]
@@ -170,14 +200,16 @@ class AcceptQueue:
         self._no_io_s += elapsed_s
         self._idle_s += elapsed_s
         self._owed_s += elapsed_s
-        self._work.append((self._stuck_s, work))
-        began_s, earlier = self._work[0]
+        if work.is_delayed:
+            self._idle_s = 0.0
+        self._work.append((self._stuck_s, work.cpu_s, work.io_bytes))
+        began_s, cpu_s, io_bytes = self._work[0]
         if (span_s := self._stuck_s - began_s) < WORK_WINDOW_S:
             return
         self._work.popleft()
-        if work.io_bytes - earlier.io_bytes >= BUSY_BYTES_PER_S * span_s:
+        if work.io_bytes - io_bytes >= BUSY_BYTES_PER_S * span_s:
             self._no_io_s = self._idle_s = 0.0
-        elif work.cpu_s - earlier.cpu_s >= BUSY_CPU_SHARE * span_s:
+        elif work.cpu_s - cpu_s >= BUSY_CPU_SHARE * span_s:
             self._idle_s = 0.0
 
     def _restart_timers(self) -> None:

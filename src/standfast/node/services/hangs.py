@@ -24,6 +24,7 @@ class ObservedHangs:
 
     def __init__(self) -> None:
         self.servers: dict[tuple[ServiceName, str], Hang] = {}
+        self.saturated: dict[tuple[ServiceName, str], RecordedProcess] = {}  # a monitor's request must wait
         self.states: dict[tuple[ServiceName, str], ResourceState] = {}
         self.busy: set[ServiceName] = set()  # one of its servers lets clients wait, but works
         self.unanswering: set[ServiceName] = (
@@ -35,6 +36,11 @@ class ObservedHangs:
         hang = self._find_hang(service, node)
         return hang.failure if hang else ""
 
+    def is_saturated(self, service: ServiceName, node: ResourceNode) -> bool:
+        """Return True if the server runs and serves others, but has no connection to spare for its monitor."""
+        process = self.saturated.get((service, f"{node.type}:{node.name}"))
+        return process is not None and _read_state(process) in {"R", "S", "D"}
+
     def should_hurry_stop(self, service: ServiceName, node: ResourceNode) -> bool:
         """Return True if the resource may hang, and cluster.conf sets no timeout for its stop."""
         action = find_action(node, AgentOperation.STOP)
@@ -45,7 +51,12 @@ class ObservedHangs:
     def _find_hang(self, service: ServiceName, node: ResourceNode) -> Hang | None:
         """Return the resource's hang, unless its process has since been replaced, or a debugger holds it."""
         hang = self.servers.get((service, f"{node.type}:{node.name}"))
-        with suppress(OSError):
-            if hang and (stat := read_process_stat(hang.process[0])) and stat.start_time == hang.process[1]:
-                return hang if stat.is_alive and stat.state != "t" else None
-        return None
+        return hang if hang and _read_state(hang.process) not in {"", "t"} else None
+
+
+def _read_state(process: RecordedProcess) -> str:
+    """Return the letter for the state of a process, or "" if it has exited."""
+    with suppress(OSError):
+        if (stat := read_process_stat(process[0])) and stat.start_time == process[1] and stat.is_alive:
+            return stat.state
+    return ""

@@ -1,4 +1,4 @@
-"""Finds the TCP ports on which this node's processes, units and containers listen, and samples their accept queues.
+"""Finds the TCP ports on which this node's servers listen, and samples their accept queues.
 
 A sample is one kernel query for each network namespace. Connections and processes are read only while clients wait,
 and when a server's ports may have changed. All of this blocks, so it runs in a thread.
@@ -21,6 +21,7 @@ from standfast.ids import ServiceName
 from standfast.linux import tcp_sockets
 from standfast.linux.process_table import read_proc_file, read_start_time, scan_other_processes
 from standfast.linux.tcp_sockets import TcpSocket
+from standfast.linux.thread_waits import list_thread_waits
 from standfast.node.services.accept_queue import (
     AcceptQueue,
     QueueLimits,
@@ -45,6 +46,7 @@ class WatchedServer(Struct, frozen=True, kw_only=True):
     pid_file: str
     start_s: float  # changes whenever a resource of the service is started
     limits: QueueLimits = QueueLimits()
+    has_probe: bool = False  # its monitor sends a request, and so decides whether it hangs
 
 
 class PortFinding(Struct, frozen=True, kw_only=True):
@@ -226,13 +228,13 @@ def _update_run(
 
 
 def _measure_work(pids: Collection[int]) -> Work:
-    """Return what processes have used, including the children that they have reaped."""
+    """Return what processes have used, including the children that they have reaped, and what they wait for."""
     ticks = sum(
         int(field) for text in _read_each(pids, "stat") for field in text.rpartition(b")")[2].split()[11:15]
     )
     lines = (line for text in _read_each(pids, "io") for line in text.splitlines())
     io_bytes = sum(int(line.split()[1]) for line in lines if line.startswith((b"rchar", b"wchar")))
-    return Work(ticks / _TICKS_PER_S, io_bytes)
+    return Work(ticks / _TICKS_PER_S, io_bytes, frozenset(list_thread_waits(pids)))
 
 
 def _read_each(pids: Collection[int], name: str) -> Iterator[bytes]:

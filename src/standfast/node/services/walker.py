@@ -541,6 +541,8 @@ class ResourceTreeWalker:
         if is_monitor:
             if failure := hangs.find_failure(context.service, node):
                 return AgentOutcome(exit_code=1, output=f"{node.type}:{node.name}: {failure}")
+            if hangs.is_saturated(context.service, node):
+                order = self._build_command(context, node, structs.replace(call, depth=0))
             pid_file = self._paths.get_resource_pid_file(node.instance or f"{node.type}:{node.name}")
             self.resource_warnings.delays.begin_check(
                 context.service, node, call, self._loop.time(), pid_file
@@ -557,6 +559,8 @@ class ResourceTreeWalker:
             slow.cancel()
             if order.on_wait is not None:
                 self.resource_warnings.end_wait(context.service)
+        if is_monitor and outcome.timed_out and call.depth and hangs.is_saturated(context.service, node):
+            outcome = AgentOutcome(exit_code=0)
         if is_monitor and not outcome.timed_out:
             self.resource_warnings.delays.end_check(context.service)
         if (ended := outcome.program_exit) is not None:
@@ -613,8 +617,10 @@ class ResourceTreeWalker:
         is_served = program.path in BUILTIN_AGENTS
         if node.get(SELF_FENCE) and not self.may_self_fence(context.service):
             node = structs.replace(node, parameters=tuple({**dict(node.parameters), SELF_FENCE: "0"}.items()))
-        if program.path == "redis" and not node.get("durable") and not self.has_safe_defaults():
-            # After a crash of a durable server, the agent of 0.4.0 would refuse to start it.
+        is_stop = call.operation is agent_call.AgentOperation.STOP
+        if program.path == "redis" and not (is_stop or node.get("durable") or self.has_safe_defaults()):
+            # After a crash of a durable server, the agent of 0.4.0 would refuse to start it. A stop may kill only
+            # a server that cluster.conf declares a cache.
             node = structs.replace(node, parameters=tuple({**dict(node.parameters), "durable": "0"}.items()))
         surroundings = agent_call.build_agent_environment(
             node,

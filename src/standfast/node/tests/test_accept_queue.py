@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.linux.tcp_sockets import TcpSocket, TcpState
+from standfast.linux.thread_waits import ThreadWait, WaitKind
 from standfast.node.services.accept_queue import (
     AcceptQueue,
     QueueLimits,
@@ -19,6 +20,15 @@ Sample = tuple[int, list[TcpSocket], Work]  # the length of the queue, the conne
 
 REQUEST = TcpSocket(state=TcpState.ESTABLISHED, cookie=-1, inode=1, received_bytes=80)
 IDLE_SESSION = TcpSocket(state=TcpState.ESTABLISHED, cookie=-2, inode=2, received_bytes=80, sent_bytes=80)
+
+LOCK, CHILD = ThreadWait(WaitKind.BLOCKED), ThreadWait(WaitKind.PROCESS)
+SESSION_READ = ThreadWait(WaitKind.NETWORK, frozenset({IDLE_SESSION.inode}))
+BACK_END_READ = ThreadWait(WaitKind.NETWORK, frozenset({99}))
+SLEEP = ThreadWait(WaitKind.TIMER, sleep_s=40)
+
+
+def wait_for(*waits: ThreadWait) -> Work:
+    return Work(waits=frozenset(waits))
 
 
 def list_waiting(count: int, first: int = 0) -> list[TcpSocket]:
@@ -92,14 +102,36 @@ HANG = "hung 12, failed 41"
             id="hangs after a backup",
         ),
         pytest.param(
-            lambda t: (1, [*list_idle_sessions(20), *[REQUEST] * (t < 3), *list_waiting(1)], Work()),
+            lambda t: (
+                1,
+                [IDLE_SESSION, *[REQUEST] * (t < 3), *list_waiting(1)],
+                wait_for(LOCK, SESSION_READ),
+            ),
             HANG,
-            id="only idle sessions remain",
+            id="it has had more connections",
         ),
         pytest.param(
-            lambda _: (1, [IDLE_SESSION, *list_waiting(1)], Work()),
-            "saturated 12, failed 241",
-            id="one idle session",
+            lambda _: (1, [IDLE_SESSION, REQUEST, *list_waiting(1)], wait_for(LOCK, SESSION_READ)),
+            HANG,
+            id="it reads requests, and answers none",
+        ),
+        pytest.param(
+            lambda _: (1, [*list_idle_sessions(20), *list_waiting(1)], wait_for(LOCK, SLEEP, BACK_END_READ)),
+            HANG,
+            id="no thread reads the idle sessions",
+        ),
+        pytest.param(
+            lambda _: (1, [REQUEST, *list_waiting(1)], wait_for(replace(SLEEP, sleep_s=1e6))),
+            HANG,
+            id="endless sleep",
+        ),
+        pytest.param(
+            lambda _: (1, [REQUEST, *list_waiting(1)], wait_for(BACK_END_READ)),
+            "busy 12, overloaded 61, failed 241",
+            id="its back end never answers",
+        ),
+        pytest.param(
+            lambda _: (1, list_waiting(1), wait_for(LOCK, CHILD)), HANG, id="deadlock before any connection"
         ),
         pytest.param(
             lambda _: (1, list_waiting(1), Work()), "starting 12, hung 250, failed 279", id="never starts"
@@ -127,9 +159,24 @@ def test_hang_is_reported_and_then_fails(take_sample: Callable[[int], Sample], e
             id="serves another client",
         ),
         pytest.param(
-            lambda _: (1, [*list_idle_sessions(20), *list_waiting(1)], Work()),
+            lambda _: (1, [IDLE_SESSION, *list_waiting(1)], wait_for(LOCK, SESSION_READ)),
             "saturated 12",
-            id="idle sessions",
+            id="idle session",
+        ),
+        pytest.param(
+            lambda t: (1, [IDLE_SESSION, *[REQUEST] * (t < 3), *list_waiting(1)], wait_for(SESSION_READ)),
+            "saturated 12",
+            id="event loop with a limit for all its ports",
+        ),
+        pytest.param(
+            lambda _: (1, [IDLE_SESSION, *list_waiting(1)], wait_for(ThreadWait(WaitKind.UNKNOWN))),
+            "saturated 12",
+            id="its threads cannot be inspected",
+        ),
+        pytest.param(
+            lambda t: (int(t < 55), [REQUEST, *list_waiting(int(t < 55))], wait_for(SLEEP, CHILD)),
+            "busy 12, serving 55",
+            id="slow request with other clients",
         ),
         pytest.param(
             lambda t: (1, [REQUEST, *list_waiting(1)], Work(io_bytes=t * 10**6)),
@@ -137,9 +184,9 @@ def test_hang_is_reported_and_then_fails(take_sample: Callable[[int], Sample], e
             id="long backup",
         ),
         pytest.param(
-            lambda t: (1, [*list_idle_sessions(20), *list_waiting(1)], Work(cpu_s=t)),
-            "busy 12, overloaded 61",
-            id="computes after it has begun its reply",
+            lambda t: (int(t < 200), list_waiting(int(t < 200)), wait_for(LOCK, SLEEP)),
+            "starting 12, serving 200",
+            id="waits for another server as it starts",
         ),
         pytest.param(
             lambda t: (int(t < 200), list_waiting(int(t < 200)), Work()),
