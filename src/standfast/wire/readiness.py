@@ -15,6 +15,9 @@ CHECKER_MODULE = "standfast.agents.readiness"
 FINDINGS_MAX = 5  # for one service
 FINDING_LENGTH_MAX = 300  # of a cause or a remedy, in characters
 FACTS_MAX = 200  # for one service
+LOCAL_DATA_PREFIX = (
+    "the data in "  # begins the name of a fact about a server's data outside its service's disks
+)
 
 
 class Readiness(StrEnum):
@@ -121,7 +124,7 @@ class FactKind(StrEnum):
 
     USER = "user"  # the ID of a user of a service with shared storage; a difference denies it its files
     GROUP = "group"  # likewise for a group
-    FILE = "file"  # the digest of a server's configuration file; a difference is a notice
+    FILE = "file"  # the digest of a configuration file, where a difference is a notice, or of local data
 
 
 class NodeFact(Struct, frozen=True, order=True, array_like=True):
@@ -133,6 +136,11 @@ class NodeFact(Struct, frozen=True, order=True, array_like=True):
     kind: FactKind
     name: str
     value: str
+
+    @property
+    def must_match_owner(self) -> bool:
+        """Whether a node is not ready if its value differs from that on the service's node."""
+        return self.kind is not FactKind.FILE or self.name.startswith(LOCAL_DATA_PREFIX)
 
 
 class ServiceResult(Struct, frozen=True, kw_only=True, omit_defaults=True):

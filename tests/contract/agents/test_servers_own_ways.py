@@ -282,6 +282,26 @@ def test_named_that_ran_as_root_keeps_its_updates_as_the_distribution_user(
     assert machine.shell("dig +short @127.0.0.1 old.test TXT new.test TXT").split() == ['"row"', '"row"']
 
 
+def test_confined_named_gets_its_configuration_from_a_directory_that_its_profile_allows(
+    public_folder: Path, machine: Machine
+) -> None:
+    machine.shell(
+        "install -d -m 775 -g bind /srv/dns",
+        file("/srv/named.conf", UPDATED_ZONE),
+        file("/srv/dns/zone", ZONE),
+        "mount -t tmpfs -o mode=755 none /etc/bind; mount -t tmpfs none /sys/kernel/security",
+        "mkdir /sys/kernel/security/apparmor; echo 'named (enforce)' >/sys/kernel/security/apparmor/profiles",
+    )
+    machine.bench.folder = public_folder
+    status, text = machine.start("named", "127.0.0.1", config_file="/srv/named.conf")
+    command = machine.shell(
+        "ps -o args= -p $(ss -Htlnp sport = 53 | grep -oP -m1 'pid=\\K[0-9]+')",
+        "umount /etc/bind /sys/kernel/security",
+    )
+    assert (status, "-c /etc/bind/.standfast-named.one.conf -u bind" in command) == (0, True), text + command
+    assert "/etc/bind/** r," in Path("/etc/apparmor.d/usr.sbin.named").read_text()
+
+
 def test_apache_that_does_not_start_says_why(machine: Machine) -> None:
     status, text = machine.start("apache", "192.0.2.9", **apache(machine))
     assert (status, "Cannot assign requested address" in text.splitlines()[-1]) == (1, True), text

@@ -180,12 +180,6 @@ def inspect_named(server: RunningServer) -> ServerProfile:
         str(home / name)
         for name in re.findall(r'^\s*(?:managed-keys|key)-directory "([^"]+)";', told, re.MULTILINE)
     )
-    notes = []
-    with suppress(OSError):
-        if "(enforce)" in Path(f"/proc/{server.pids[0]}/attr/current").read_text():
-            notes.append(
-                "AppArmor must allow named to read the generated configuration; see docs/workloads/servers.md."
-            )
     return ServerProfile(
         type="named",
         attributes={
@@ -195,7 +189,6 @@ def inspect_named(server: RunningServer) -> ServerProfile:
         },
         data=tuple(data),
         per_node_paths=tuple(same),
-        notes=tuple(notes),
     )
 
 

@@ -21,6 +21,7 @@ from standfast.linux.mount_table import list_mounts
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.readiness import (
     FINDING_LENGTH_MAX,
+    LOCAL_DATA_PREFIX,
     CheckRequest,
     FactKind,
     FindingKind,
@@ -118,7 +119,7 @@ class Inspection:
         self._readable_mount_points = frozenset(
             name for point, real in points.items() if real in mounted for name in (point, real)
         )
-        self._has_shared_storage = any(
+        self.has_shared_storage = any(
             resource.type.lower() in _SHARED_STORAGE_TYPES and resource.get("fstype") != "tmpfs"
             for resource in service.resources
         )
@@ -290,7 +291,7 @@ class Inspection:
                 f'user "{name}" does not exist', "create it with the same ID as on the other nodes"
             )
             return None
-        if self._has_shared_storage:
+        if self.has_shared_storage:
             self.facts.add(NodeFact(FactKind.USER, name, str(account.pw_uid)))
             self.facts.add(NodeFact(FactKind.GROUP, _find_group_name(account), str(account.pw_gid)))
         return account
@@ -306,7 +307,7 @@ class Inspection:
                 f'group "{name}" does not exist', "create it with the same ID as on the other nodes"
             )
             return
-        if self._has_shared_storage:
+        if self.has_shared_storage:
             self.facts.add(NodeFact(FactKind.GROUP, name, str(number)))
 
     def require_port(self, port: str, address: str = "") -> None:
@@ -330,6 +331,14 @@ class Inspection:
         if name.startswith("/") and self.batch.find_cluster_mount(name, self._real_mount_points):
             return
         self.facts.add(NodeFact(FactKind.FILE, _make_printable(name), hashlib.sha256(data).hexdigest()[:8]))
+
+    def record_local_data(self, path: Path, read: Callable[[Path], bytes]) -> None:
+        """Record a digest of data that a server writes, if its service has a disk and a failover would not move the data.
+
+        A node whose digest differs from the owner's is not ready, because it would serve other data.
+        """
+        if self.has_shared_storage and not self.batch.find_cluster_mount(str(path), self._real_mount_points):
+            self.record_digest(f"{LOCAL_DATA_PREFIX}{path}", read(path))
 
     def _require_writable(self, path: str, account: Account) -> bool:
         if os.statvfs(path).f_flag & os.ST_RDONLY and not Path(path).is_char_device():

@@ -4,6 +4,7 @@ An agent's `validate-all` is unsuitable: it generates the configuration and crea
 """
 
 import errno
+import hashlib
 import os
 import re
 import shlex
@@ -27,7 +28,7 @@ from standfast.agents.readiness.config_files import (
 )
 from standfast.agents.readiness.inspection import Inspection
 from standfast.agents.readiness.programs import require_installed, require_program, run_query
-from standfast.agents.servers import tomcat
+from standfast.agents.servers import named, tomcat
 from standfast.agents.servers.listen_addresses import choose_listen_hosts
 from standfast.agents.servers.nginx_conf import Directive, parse_directives
 from standfast.agents.servers.unit_environment import read_shell_exports
@@ -226,11 +227,11 @@ def check_haproxy(check: Inspection, words: Sequence[str], variables: Mapping[st
 
 def check_php_fpm(check: Inspection, words: Sequence[str], variables: Mapping[str, str]) -> None:
     """Check the files of a unit's PHP-FPM command with `-t`, which opens the logs and reports to the error log."""
-    named = [path for option, path in pairwise(words) if option in {"-y", "--fpm-config"}]
-    if not named and not Path(_PHP_FPM_CONFIG).exists():
+    given = [path for option, path in pairwise(words) if option in {"-y", "--fpm-config"}]
+    if not given and not Path(_PHP_FPM_CONFIG).exists():
         check.report_unknown("the configuration file of PHP-FPM cannot be determined")
         return
-    config = read_config_files(check, main := (named or [_PHP_FPM_CONFIG])[-1], "include")
+    config = read_config_files(check, main := (given or [_PHP_FPM_CONFIG])[-1], "include")
     logs = config.find_values(r"access\.log|slowlog")
     if not config.is_complete or any(map(check.defer_if_mounted, logs)):
         return
@@ -258,13 +259,33 @@ def check_named(check: Inspection) -> None:
     config = read_config_files(check, main, "include", base=base)
     # Each installation generates its own control key.
     check.facts = {fact for fact in check.facts if not fact.name.endswith("/rndc.key")}
-    if not config.is_complete or any(map(check.defer_if_mounted, config.find_values("directory"))):
+    if not config.is_complete:
+        return
+    zones, key_directories = named.list_data_paths("\n".join(config.texts.values()), Path(base))
+    for zone in zones:
+        check.record_local_data(zone, _digest_zone)
+    for directory in key_directories:
+        check.record_local_data(directory / "K*.private", _list_matching_names)
+    if any(map(check.defer_if_mounted, config.find_values("directory"))):
         return
     program = require_installed(check, "bind9-utils", "named-checkconf")
     if program and (done := run_query((program, main), cwd=base)).returncode:
         report_invalid_config(
             check, main, re.sub(r" near '.*", "", done.stdout + done.stderr), (program, main)
         )
+
+
+def _digest_zone(zone: Path) -> bytes:
+    """Return a digest of a zone file and its journal, which has the updates until BIND rewrites the file."""
+    digests = b""
+    for path in (zone, Path(f"{zone}.jnl")):
+        with suppress(FileNotFoundError), path.open("rb") as file:
+            digests += hashlib.file_digest(file, "sha256").digest()
+    return digests
+
+
+def _list_matching_names(pattern: Path) -> bytes:
+    return os.fsencode("\0".join(sorted(path.name for path in pattern.parent.glob(pattern.name))))
 
 
 def check_openldap(check: Inspection) -> None:
@@ -327,6 +348,31 @@ def check_samba(check: Inspection) -> None:
         check.report_unknown(f"{main} cannot be checked without testparm")
     elif run_query(("testparm", "-s", "--skip-logic-checks", main)).returncode:
         check.report_rejected_config(f"{main} is not valid", f"see: testparm -s {shlex.quote(main)}")
+    elif check.has_shared_storage and (database := _find_samba_user_database(check, main)):
+        check.record_local_data(database, _list_samba_users)
+
+
+def _find_samba_user_database(check: Inspection, main: str) -> Path | None:
+    """Return the file in which Samba keeps its users, or None if it uses another backend. Source: smb.conf(5)."""
+    options = (word for word in shlex.split(check.get("smbd_options")) if word.startswith("--option="))
+    output = run_query(("testparm", "-s", "--verbose", "--section-name=global", *options, main)).stdout
+    settings = dict(re.findall(r"(?m)^\s*(passdb backend|private dir) = (.*)$", output))
+    backend, _, file = settings.get("passdb backend", "").partition(":")
+    return Path(file or f"{settings.get('private dir')}/passdb.tdb") if backend == "tdbsam" else None
+
+
+def _list_samba_users(database: Path) -> bytes:
+    """Return the name and password hash of each user. pdbedit gets a copy, because it writes to its directories."""
+    if not database.exists():
+        return b""
+    with tempfile.TemporaryDirectory(prefix="standfast-check-") as copy:
+        shutil.copy(database, f"{copy}/passdb.tdb")
+        places = ("private dir", "state directory", "lock directory", "cache directory")
+        options = (f"--option={place}={copy}" for place in places)
+        done = run_query(("pdbedit", "--configfile=/dev/null", *options, "--list", "--smbpasswd-style"))
+    if done.returncode:
+        raise ChildProcessError(f"pdbedit cannot read {database}")
+    return repr(sorted(re.findall(r"(?m)^([^:\n]+):\d+:\w+:(\w+):", done.stdout))).encode()
 
 
 def check_tomcat(check: Inspection) -> None:

@@ -13,7 +13,6 @@ from standfast.this_machine.parameter_rules import find_invalid_values
 from standfast.wire.readiness import (
     FACTS_MAX,
     FINDINGS_MAX,
-    FactKind,
     ResourceToCheck,
     ServiceResult,
     ServiceToCheck,
@@ -84,7 +83,7 @@ def check_service(batch: Batch, service: ServiceToCheck) -> ServiceResult:
     if not service.is_active_here:
         _run_check(network.check_ports, check)
     findings = sorted(check.findings.values(), key=lambda finding: finding.rank)
-    facts = sorted(check.facts, key=lambda fact: (fact.kind is FactKind.FILE, fact))
+    facts = sorted(check.facts, key=lambda fact: (not fact.must_match_owner, fact))
     return ServiceResult(
         name=service.name,
         findings=tuple(findings[:FINDINGS_MAX]),

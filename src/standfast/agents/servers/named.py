@@ -35,6 +35,10 @@ PACKAGE = "bind9"
 USUAL = ("/etc/named.conf", "/etc/bind/named.conf")
 USERS = ("bind", "named")  # Debian's and Red Hat's
 
+_APPARMOR_PROFILES = Path("/sys/kernel/security/apparmor/profiles")
+_CONFINED = re.compile(r"^(?:/usr/sbin/)?named \(enforce\)", re.MULTILINE)
+_CONFINED_DIRECTORY = Path("/etc/bind")  # the only one that Debian's profile lets named read but not write
+
 _QUESTION = bytes.fromhex("0011 5374 0000 0001 0000 0000 0000 00 0002 0001")  # NS query for "."; RFC 1035
 _LENGTHS = tuple(bytes([high]) for high in range(16))  # an answer begins with its length
 
@@ -48,8 +52,9 @@ _OPTIONS = re.compile(r"^([ \t]*options\s*\{)", re.MULTILINE)
 _STRING_OR_COMMENT = re.compile(r'("[^"]*")|(?://|#)[^\n]*|/\*.*?(?:\*/|\Z)', re.DOTALL)
 _BLOCK = re.compile(r"\b(?=(?:zone|channel|view)\s|options\b)")
 _PATH_SETTING = re.compile(r'(?<![\w-])([\w-]{0,30}(?:file|directory|journal|keytab))\s+"([^"\0]{1,1000})"')
+_DYNAMIC_ZONE = re.compile(r"allow-update\s*\{(?!\s*\"?none)|update-policy")
 _UPDATED_ZONE = re.compile(
-    r"allow-update\s*\{(?!\s*\"?none)|update-policy|dnssec-policy(?!\s+\"?none)|auto-dnssec|inline-signing\s+yes"
+    rf"{_DYNAMIC_ZONE.pattern}|dnssec-policy(?!\s+\"?none)|auto-dnssec|inline-signing\s+yes"
     r"|type\s+(?:slave|secondary|stub|mirror)"
 )
 _ZONE_SUFFIXES = (".jnl", ".jbk", ".signed", ".signed.jnl")
@@ -89,6 +94,7 @@ def _build_command(env: Mapping[str, str], out: TextIO) -> Command:
         server_agent.run_syntax_check(config, ("named-checkconf", str(file)), "bind9-utils")
 
     server_agent.write_validated_config(own, text, check, user)
+    own = _copy_for_apparmor(own, user)
     choice = choose_user(default_user, replace(files, read=(*files.read, own)))
     server_agent.create_run_directory("/run/named", user or "bind")
     program = server_agent.find_program(
@@ -101,6 +107,19 @@ def _build_command(env: Mapping[str, str], out: TextIO) -> Command:
         environment=read_optional_env_files(ENVIRONMENT_FILES["named"]),
         package=PACKAGE,
     )
+
+
+def _copy_for_apparmor(generated: Path, user: str) -> Path:
+    """Return a copy of the generated configuration that AppArmor lets named read, or the original if it needs none.
+
+    If the copy cannot be written, as on a read-only /etc, a local rule may still allow the original.
+    """
+    with suppress(OSError, OperationError):
+        if _CONFINED.search(_APPARMOR_PROFILES.read_text(errors="replace")):
+            copy = _CONFINED_DIRECTORY / f".standfast-{generated.parent.name}.conf"
+            server_agent.write_private_file(copy, generated.read_bytes(), user)
+            return copy
+    return generated
 
 
 def _can_server_user_read(user: str, file: Path) -> bool:
@@ -120,6 +139,19 @@ def parse_paths(text: str) -> list[tuple[str, str]]:
             (kind if setting == "file" else setting, name) for setting, name in _PATH_SETTING.findall(block)
         ]
     return found
+
+
+def list_data_paths(text: str, base: Path) -> tuple[list[Path], list[Path]]:
+    """Return the files of the zones that clients may update, and the directories of the DNSSEC keys.
+
+    BIND can recreate all else that it writes, such as a secondary's zones. The server starts in `base`.
+    """
+    text = _STRING_OR_COMMENT.sub(r"\1", text[:FILE_BYTES_MAX])
+    settings = parse_paths(text)
+    home = base / dict(settings).get("directory", ".")
+    dynamic = (block for block in _BLOCK.split(text) if _DYNAMIC_ZONE.search(block))
+    zones = [home / name for block in dynamic for kind, name in parse_paths(block) if kind == "updated zone"]
+    return zones, [home, *(home / name for setting, name in settings if setting == "key-directory")]
 
 
 def list_used_files(text: str, base: Path) -> FileUse:

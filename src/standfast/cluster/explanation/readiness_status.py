@@ -18,7 +18,7 @@ from standfast.wire.attributes import CLUSTER, NodeAttribute
 from standfast.wire.control.readiness import FileDifference, NodeFinding, ServiceReadiness
 from standfast.wire.health import Place, Problem, ProblemKind, Remedy, RemedyOperation, Severity
 from standfast.wire.node_maintenance import MAINTENANCE_ATTRIBUTE
-from standfast.wire.readiness import FactKind, FindingKind, Readiness, ServiceResult
+from standfast.wire.readiness import FindingKind, Readiness, ServiceResult
 
 ACCEPTED_FILE_PREFIX = "#accepted-file:"
 
@@ -112,7 +112,7 @@ def _build_row(
             for finding in (result.findings if result else ())
         )
         for fact in result.facts if result else ():
-            if fact.kind is FactKind.FILE:
+            if not fact.must_match_owner:
                 files.setdefault(fact.name, {}).setdefault(fact.value, []).append(node)
     return ServiceReadiness(
         service=service,

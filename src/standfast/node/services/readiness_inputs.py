@@ -40,10 +40,10 @@ class ServiceNeeds(Struct, frozen=True):
 
 
 class OwnerReport(Struct, frozen=True):
-    """The user and group IDs and the ports that a service has on the node where it runs or last ran."""
+    """The user and group IDs, the local data and the ports that a service has on the node where it runs or last ran."""
 
     node: str = ""
-    accounts: tuple[NodeFact, ...] = ()
+    facts: tuple[NodeFact, ...] = ()
     listeners: tuple[Listener, ...] = ()
 
 
@@ -129,25 +129,27 @@ def update_owner_reports(
         if owner is None or owner == me:
             continue
         if result := results.get(owner, {}).get(record.name):
-            accounts = tuple(fact for fact in result.facts if fact.kind is not FactKind.FILE)
-            if accounts or result.listeners:
-                reports[record.name] = OwnerReport(state.name_of(owner), accounts, result.listeners)
+            facts = tuple(fact for fact in result.facts if fact.must_match_owner)
+            if facts or result.listeners:
+                reports[record.name] = OwnerReport(state.name_of(owner), facts, result.listeners)
         elif record.name in known:
             reports[record.name] = known[record.name]
     return reports
 
 
-def compare_account_ids(result: ServiceResult, owner: OwnerReport) -> Iterator[ReadinessFinding]:
-    """Yield a finding for each user or group whose ID differs from that on the service's own node."""
-    expected = {(fact.kind, fact.name): fact.value for fact in owner.accounts}
+def compare_with_owner(result: ServiceResult, owner: OwnerReport) -> Iterator[ReadinessFinding]:
+    """Yield a finding for each user ID, group ID or local data file that differs from that on the service's node."""
+    expected = {(fact.kind, fact.name): fact.value for fact in owner.facts}
     for fact in result.facts:
-        if (value := expected.get((fact.kind, fact.name), fact.value)) != fact.value:
-            yield ReadinessFinding(
-                readiness=Readiness.NOT_READY,
-                resource="",
-                cause=f'{fact.kind} "{fact.name}" has the ID {fact.value}, but {value} on {owner.node}',
-                remedy=f"change the ID to {value} with {fact.kind}mod",
-            )
+        if (value := expected.get((fact.kind, fact.name), fact.value)) == fact.value:
+            continue
+        if fact.kind is FactKind.FILE:
+            cause = f"{fact.name} is not on the service's disk, and differs from that on {owner.node}"
+            remedy = f"use a copy of the data from {owner.node} on the service's disk"
+        else:
+            cause = f'{fact.kind} "{fact.name}" has the ID {fact.value}, but {value} on {owner.node}'
+            remedy = f"change the ID to {value} with {fact.kind}mod"
+        yield ReadinessFinding(readiness=Readiness.NOT_READY, resource="", cause=cause, remedy=remedy)
 
 
 def add_findings(result: ServiceResult, findings: Iterable[ReadinessFinding]) -> ServiceResult:

@@ -33,7 +33,7 @@ from standfast.node.services.readiness_inputs import (
     ServiceNeeds,
     add_findings,
     collect_service_needs,
-    compare_account_ids,
+    compare_with_owner,
     has_service_operations,
     limit_results,
     list_virtual_ips,
@@ -391,7 +391,7 @@ class ReadinessSubsystem(Subsystem):
             is_disproved = given.has_started_here and not last.given.has_started_here
             validation = () if is_disproved else last.validation
         if last is None or last.begun_s <= begun_s:
-            result = add_findings(result, compare_account_ids(result, given.owner))
+            result = add_findings(result, compare_with_owner(result, given.owner))
             self._checked[result.name] = _Checked(given, begun_s, result, validation)
         elif validated is not None:  # a later check has overtaken this one
             self._checked[result.name] = replace(last, validation=validation)

@@ -62,8 +62,8 @@ def test_user_id_is_compared_with_the_owner_even_after_its_loss():
     known = inputs.update_owner_reports({}, cluster.state, 2)
     cluster.tell("dies 3")
     owner = inputs.update_owner_reports(known, cluster.state, 2)["service:web"]
-    assert not list(inputs.compare_account_ids(make_result("33"), owner))
-    (finding,) = inputs.compare_account_ids(make_result("48"), owner)
+    assert not list(inputs.compare_with_owner(make_result("33"), owner))
+    (finding,) = inputs.compare_with_owner(make_result("48"), owner)
     assert finding.cause == 'user "www" has the ID 48, but 33 on node3'
 
 
