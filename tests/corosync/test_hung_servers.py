@@ -124,6 +124,18 @@ while True:
     with listener.accept()[0]:
         time.sleep(50)
 """
+LIMIT_APACHE = """
+cat >/etc/apache2/conf-enabled/limit.conf <<END
+StartServers 1
+ServerLimit 1
+ThreadsPerChild 4
+MaxRequestWorkers 4
+END
+"""
+PREPARE_SLOW_PAGES = f"""{LIMIT_APACHE}
+a2enmod cgid; mkdir -p /usr/lib/cgi-bin
+printf '#!/bin/sh\\nsleep 4; echo Content-Type: text/plain; echo\\n' | install /dev/stdin /usr/lib/cgi-bin/slow
+"""
 PREPARE_LIMITS = """
 truncate --size 1G /var/www/html/large
 cat >/etc/nginx/nginx.conf <<END
@@ -140,12 +152,6 @@ defaults
 frontend front
     bind :8032
     monitor-uri /health
-END
-cat >/etc/apache2/conf-enabled/limit.conf <<END
-StartServers 1
-ServerLimit 1
-ThreadsPerChild 4
-MaxRequestWorkers 4
 END
 cat >/etc/mysql/mariadb.conf.d/99-limit.cnf <<END
 [mysqld]
@@ -192,6 +198,10 @@ def _node() -> Iterator[BootedMachine]:
 
 def read_status(node: BootedMachine) -> Status | None:
     return status_at(node.seen(paths_under("").control_socket))
+
+
+def read_main_processes(node: BootedMachine) -> str:
+    return node.must("sh", "-c", f"cat {paths_under('').run_dir}/processes/*")
 
 
 def list_alerts(node: BootedMachine, service: str) -> list[str]:
@@ -325,10 +335,7 @@ def test_hang_that_spans_a_restart_of_all_daemons_is_recovered(node: BootedMachi
 
 @pytest.mark.long
 def test_servers_at_their_limits_are_not_restarted(node: BootedMachine) -> None:
-    def read_main_processes() -> str:
-        return node.must("sh", "-c", f"cat {paths_under('').run_dir}/processes/*")
-
-    node.must("sh", "-ec", PREPARE_LIMITS)
+    node.must("sh", "-ec", LIMIT_APACHE + PREPARE_LIMITS)
     create(node, "apache", ("apache",), ("endpoint", "url=http://127.0.0.1/"))
     create(node, "nginx", ("nginx",), ("endpoint", "url=http://127.0.0.1:8031/health"))
     create(
@@ -336,7 +343,7 @@ def test_servers_at_their_limits_are_not_restarted(node: BootedMachine) -> None:
     )
     create(node, "mariadb", ("mariadb",), ("endpoint", "tcp=127.0.0.1:3306"))
     create(node, "redis", ("redis",))
-    before = read_main_processes()
+    before = read_main_processes(node)
     with ExitStack() as clients:
         for port, count, path in (
             *((80, 6, "/large"), (8031, 10, "/large"), (8032, 4, "")),
@@ -348,9 +355,33 @@ def test_servers_at_their_limits_are_not_restarted(node: BootedMachine) -> None:
         alerts = collect_alerts(node, services, lambda: time.monotonic() > until_s)
         assert "max number of clients" in node.run("redis-cli", "ping").stdout
         assert "Too many connections" in node.run("mariadb", "--host=127.0.0.1", "-e", "select 1").stderr
-        assert read_main_processes() == before, node.journal()
+        assert read_main_processes(node) == before, node.journal()
     assert {"apache", "nginx", "haproxy"} <= alerts.keys()
     assert all("limit" in alerts[name] for name in ("apache", "haproxy"))
+
+
+@pytest.mark.long
+def test_servers_with_long_queues_are_not_restarted(node: BootedMachine) -> None:
+    node.must("sh", "-ec", PREPARE_SLOW_PAGES)
+    create(node, "apache", ("apache",))
+    create(node, "process", run_server(8001), ("endpoint", "url=http://127.0.0.1:8001/"))
+    before = read_main_processes(node)
+    client = (
+        *node.within_network,
+        "curl",
+        "--silent",
+        "--noproxy",
+        "*",
+        "--parallel",
+        "--parallel-immediate",
+    )
+    pages = ("http://127.0.0.1/cgi-bin/slow?[1-100]", "http://127.0.0.1:8001/sleep/4/[1-22]")
+    clients = [Popen((*client, "--max-time", "95", page), stdout=DEVNULL, stderr=DEVNULL) for page in pages]
+    alerts = collect_alerts(
+        node, ("apache", "process"), lambda: all(one.poll() is not None for one in clients)
+    )
+    assert read_main_processes(node) == before, node.journal()
+    assert ("overloaded" in alerts["apache"], "does not answer" in alerts["process"]) == (True, True)
 
 
 @pytest.mark.long

@@ -147,15 +147,9 @@ class HangSubsystem(Subsystem):
                 )
 
     def _apply_findings(self, findings: Mapping[WatchedServer, PortFinding]) -> None:
-        self._hangs.saturated = {
-            (server.service, server.resource): finding.process
-            for server, finding in findings.items()
-            if server.has_probe and finding.verdict is QueueVerdict.SATURATED
-        }
+        self._record_working_servers(findings)
         findings = {
-            server: finding
-            for server, finding in findings.items()
-            if not server.has_probe or finding.verdict is QueueVerdict.SATURATED
+            server: finding for server, finding in findings.items() if _is_conclusive(server, finding)
         }
         states = {}
         for key in self._hangs.servers.keys() - {(server.service, server.resource) for server in findings}:
@@ -174,12 +168,20 @@ class HangSubsystem(Subsystem):
         unchecked = {s.service: s.resource for s in findings if s.service in self._unchecked - checked}
         for service, resource in sorted(unchecked.items())[:UNCHECKED_NOTES_MAX]:
             states[service, resource] = ResourceState(summary=UNCHECKED, service=service, resource=resource)
-        self._hangs.busy = {
-            server.service
-            for server, finding in findings.items()
-            if QueueVerdict.BUSY <= finding.verdict <= QueueVerdict.SATURATED
-        }
         self._publish_states(states)
+
+    def _record_working_servers(self, findings: Mapping[WatchedServer, PortFinding]) -> None:
+        """Record the servers whose checks may time out because of other clients."""
+        hangs = self._hangs
+        hangs.busy, hangs.saturated, hangs.backlogged = set(), {}, set()
+        for server, finding in findings.items():
+            is_busy = QueueVerdict.BUSY <= finding.verdict <= QueueVerdict.SATURATED
+            if finding.is_backlogged or (is_busy and _is_conclusive(server, finding)):
+                hangs.busy.add(server.service)
+            if server.has_probe and finding.verdict is QueueVerdict.SATURATED:
+                hangs.saturated[server.service, server.resource] = finding.process
+            elif server.has_probe and finding.is_backlogged:
+                hangs.backlogged.add((server.service, server.resource))
 
     def _update_hang(self, server: WatchedServer, finding: PortFinding) -> None:
         """Record a hang, and have the monitor run if it has lasted.
@@ -215,6 +217,11 @@ class HangSubsystem(Subsystem):
             if state.problem and state.problem != earlier.get(key, ResourceState()).problem:
                 self._services.record_event("resource.degraded", state.service, state.problem)
         self._warnings.on_state_change()
+
+
+def _is_conclusive(server: WatchedServer, finding: PortFinding) -> bool:
+    """Return False if the verdict is left to the server's monitor."""
+    return not server.has_probe or finding.verdict is QueueVerdict.SATURATED
 
 
 def _checks_itself(node: ResourceNode) -> bool:

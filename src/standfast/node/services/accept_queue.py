@@ -92,6 +92,7 @@ class AcceptQueue:
     def __init__(self) -> None:
         self.has_accepted = False  # any connection, as far as the samples show
         self.length = 0
+        self._queued_s = 0.0  # since the queue was last empty
         self._stuck_s = 0.0  # since a connection last left the queue
         self._silent_s = 0.0  # the part of that since any connection has made progress
         self._no_io_s = 0.0  # the part of that without significant I/O
@@ -104,14 +105,23 @@ class AcceptQueue:
         self._inherited: set[int] | None = None  # closed connections of an earlier server on this port
         self._work: deque[tuple[float, float, int]] = deque()  # when, processor time and bytes
 
+    @property
+    def is_backlogged(self) -> bool:
+        """Whether the server accepts connections, but has long been unable to empty its queue.
+
+        That is no problem by itself, but it explains a check that times out.
+        """
+        return self._stuck_s < REPORT_S <= self._queued_s - self._stuck_s
+
     def needs_connections(self, length: int) -> bool:
         """Return True if the queue's new length alone does not show progress."""
         return length >= max(1, self.length)
 
-    def record_length(self, length: int) -> None:
+    def record_length(self, length: int, elapsed_s: float) -> None:
         """Record a sample for which `needs_connections` is False."""
         self.has_accepted |= length < self.length
         self.length, self._waiting = length, None
+        self._queued_s = self._queued_s + elapsed_s if length else 0.0
         self._restart_timers()
 
     def record_history(self, connections: Sequence[TcpSocket], running_s: float) -> None:
@@ -142,6 +152,7 @@ class AcceptQueue:
         accepted = {found.cookie: (found.received_bytes - found.queued, found.sent_bytes) for found in served}
         has_exchanged = any(self._accepted.get(cookie, now) != now for cookie, now in accepted.items())
         work = Work()
+        self._queued_s += elapsed_s
         if self._waiting is None:
             self._restart_timers()
         elif self._has_accepted_since(length, waiting, accepted):

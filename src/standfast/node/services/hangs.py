@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from standfast.ids import ServiceName
 from standfast.linux.process_table import read_process_stat
+from standfast.node.agents.executor import AgentOutcome
 from standfast.node.services.process_exit_watch import RecordedProcess
 from standfast.resources.agent_call import AgentOperation, find_action
 from standfast.resources.resource import ResourceNode
@@ -25,6 +26,7 @@ class ObservedHangs:
     def __init__(self) -> None:
         self.servers: dict[tuple[ServiceName, str], Hang] = {}
         self.saturated: dict[tuple[ServiceName, str], RecordedProcess] = {}  # a monitor's request must wait
+        self.backlogged: set[tuple[ServiceName, str]] = set()  # likewise, in a queue that moves
         self.states: dict[tuple[ServiceName, str], ResourceState] = {}
         self.busy: set[ServiceName] = set()  # one of its servers lets clients wait, but works
         self.unanswering: set[ServiceName] = (
@@ -40,6 +42,14 @@ class ObservedHangs:
         """Return True if the server runs and serves others, but has no connection to spare for its monitor."""
         process = self.saturated.get((service, f"{node.type}:{node.name}"))
         return process is not None and _read_state(process) in {"R", "S", "D"}
+
+    def excuse_timeout(self, service: ServiceName, node: ResourceNode) -> AgentOutcome | None:
+        """Return the outcome of a monitor whose request has timed out behind other clients, or None for a hang."""
+        resource = f"{node.type}:{node.name}"
+        if (service, resource) in self.backlogged:
+            warning = f"{resource} is overloaded, so new clients wait; raise the server's limit"
+            return AgentOutcome(exit_code=0, warnings=(warning,))
+        return AgentOutcome(exit_code=0) if self.is_saturated(service, node) else None
 
     def should_hurry_stop(self, service: ServiceName, node: ResourceNode) -> bool:
         """Return True if the resource may hang, and cluster.conf sets no timeout for its stop."""

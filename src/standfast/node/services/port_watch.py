@@ -57,6 +57,7 @@ class PortFinding(Struct, frozen=True, kw_only=True):
     verdict: QueueVerdict = QueueVerdict.SERVING
     port: int = 0
     has_accepted: bool = False  # on that port
+    is_backlogged: bool = False  # on any port; see AcceptQueue
 
 
 class _Sample:
@@ -147,7 +148,7 @@ class _ServerRun:
         for port, length in self._measure_queues(sample).items():
             queue = self._queues[port]
             if not queue.needs_connections(length):
-                queue.record_length(length)
+                queue.record_length(length, sample.elapsed_s)
                 continue
             connections = sample.list_connections(port)
             if not queue.has_accepted:
@@ -164,7 +165,12 @@ class _ServerRun:
         ports = ((self._queues[port].has_accepted, port[2]) for port in verdicts if verdicts[port] is verdict)
         has_accepted, number = max(ports, default=(False, 0))
         return PortFinding(
-            process=self.process, running_s=running_s, verdict=verdict, port=number, has_accepted=has_accepted
+            process=self.process,
+            running_s=running_s,
+            verdict=verdict,
+            port=number,
+            has_accepted=has_accepted,
+            is_backlogged=any(queue.is_backlogged for queue in self._queues.values()),
         )
 
     @property

@@ -559,8 +559,8 @@ class ResourceTreeWalker:
             slow.cancel()
             if order.on_wait is not None:
                 self.resource_warnings.end_wait(context.service)
-        if is_monitor and outcome.timed_out and call.depth and hangs.is_saturated(context.service, node):
-            outcome = AgentOutcome(exit_code=0)
+        if is_monitor and outcome.timed_out and call.depth:
+            outcome = hangs.excuse_timeout(context.service, node) or outcome
         if is_monitor and not outcome.timed_out:
             self.resource_warnings.delays.end_check(context.service)
         if (ended := outcome.program_exit) is not None:

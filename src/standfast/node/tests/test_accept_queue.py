@@ -58,7 +58,7 @@ def list_verdicts(take_sample: Callable[[int], Sample], limits: QueueLimits | No
                 length, connections, lambda work=work: work, 1, may_be_starting=time_s < limits.startup_s
             )
         else:
-            queue.record_length(length)
+            queue.record_length(length, 1)
         verdicts.append((queue.judge(limits).name.lower(), time_s))
     changes = (next(group) for _, group in itertools.groupby(verdicts, lambda pair: pair[0]))
     return (
@@ -197,6 +197,18 @@ def test_hang_is_reported_and_then_fails(take_sample: Callable[[int], Sample], e
 )
 def test_working_server_never_hangs(take_sample: Callable[[int], Sample], expected: str) -> None:
     assert list_verdicts(take_sample) == expected
+
+
+@pytest.mark.parametrize(("moves_until_s", "expected"), [(0, []), (20, list(range(11, 31)))])
+def test_server_is_backlogged_only_while_its_queue_moves(moves_until_s: int, expected: list[int]) -> None:
+    queue = AcceptQueue()
+
+    def is_backlogged(time_s: int) -> bool:
+        waiting = list_waiting(6, first=min(time_s, moves_until_s))
+        queue.record_connections(6, waiting, Work, 1, may_be_starting=False)
+        return queue.is_backlogged
+
+    assert list(filter(is_backlogged, range(1, 60))) == expected
 
 
 def test_port_that_waits_for_the_limit_of_another_does_not_hang() -> None:
