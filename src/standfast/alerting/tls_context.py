@@ -6,8 +6,8 @@ import ssl
 def create_client_context(cafile: str | None = None, cadata: str | None = None) -> ssl.SSLContext:
     """Return a context that verifies a server's name and certificate, by default with the system's CAs.
 
-    Python 3.13 also enforces the RFC 5280 profile, and so rejects a CA from a plain `openssl req -x509`, which has no
-    key usage extension. That is turned off, so that a distribution upgrade breaks neither alerts nor fencing.
+    By default, Python also enforces the RFC 5280 profile. That is turned off, because it rejects a CA from a plain
+    `openssl req -x509`, which has no key usage extension.
     """
     context = ssl.create_default_context(cafile=cafile, cadata=cadata)
     context.verify_flags &= ~ssl.VerifyFlags.VERIFY_X509_STRICT

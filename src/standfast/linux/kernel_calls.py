@@ -1,4 +1,4 @@
-"""System calls that Python 3.11 lacks, or that some builds omit: conda's has no `os.pidfd_open`.
+"""System calls that Python lacks, or that some builds omit: conda's has no `os.pidfd_open`.
 
 All functions raise OSError. The system call numbers are from asm-generic/unistd.h and apply to every architecture.
 """

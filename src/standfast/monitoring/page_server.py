@@ -61,8 +61,7 @@ class PageServer:
         """Serve one connection and close it."""
         limit = asyncio.timeout(CONNECTION_S_MAX)
         try:
-            # Cancellation means shutdown, for which Python 3.11 would print a traceback.
-            with suppress(OSError, asyncio.IncompleteReadError, asyncio.CancelledError):
+            with suppress(OSError, asyncio.IncompleteReadError):
                 async with limit:
                     self._admit_and_limit_clients(limit, (writer.get_extra_info("peername") or ("",))[0])
                     await self._answer(reader, writer)

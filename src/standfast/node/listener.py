@@ -14,7 +14,7 @@ class BackoffListener(socket.socket):
 
     asyncio calls accept() once per backlog slot and schedules a retry for each failure. Without a limit, it makes 512
     calls in the first second and 512 times as many in the next.
-    Source: selector_events.py of Python 3.11, _accept_connection.
+    Source: selector_events.py of Python 3.15, _accept_connection.
     """
 
     _backoff_until_s = 0.0

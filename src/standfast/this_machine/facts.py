@@ -209,8 +209,8 @@ def _read_fence_metadata(program: str, environ: Mapping[str, str]) -> bytes:
 
 
 def build_search_path(environ: Mapping[str, str]) -> str:
-    """Return the daemon's program search path: PATH, its own directory and the system directories."""
-    parts = (environ.get("PATH", ""), str(Path(sys.executable).parent), SYSTEM_PATH)
+    """Return the daemon's program search path: PATH, the system directories and its own."""
+    parts = (environ.get("PATH", ""), SYSTEM_PATH, str(Path(sys.executable).parent))
     return os.pathsep.join(part for part in parts if part)
 
 

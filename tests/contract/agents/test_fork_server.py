@@ -20,6 +20,7 @@ import standfast
 from standfast.agents.catalogue import RESOURCE_AGENTS, get_agent_module
 from standfast.wire.agent_calls import (
     DESCRIPTORS,
+    READINESS_CHECKER,
     SHORT,
     AgentExited,
     AgentRunRefused,
@@ -314,7 +315,7 @@ def test_named_agents_are_loaded_before_their_files_become_unavailable(tmp_path:
         server.daemon.send(encode_request(PreloadAgents(("unheard-of", "apache", "clusterfs", "cron"))))
         maps = Path(f"/proc/{server.process.pid}/maps")
         assert eventually(lambda: "_zoneinfo" in maps.read_text())  # cron needs this library
-        agents.rename(tmp_path / "replaced")  # at once: the server may still write there
+        (agents / "storage").rename(tmp_path / "replaced")  # at once: the server may still write there
         _, exited, output = server.run(RunAgent(id=1, agent="clusterfs", operation="meta-data"))
     assert (exited.status, output[:6]) == (0, "<?xml ")
 
@@ -335,6 +336,29 @@ def test_agent_that_is_first_used_after_an_upgrade_runs_the_new_release_alone(tm
         )
         _, exited, output = server.run(request)
     assert (exited.status, output[:6]) == (0, "<?xml ")
+
+
+@pytest.mark.parametrize(
+    ("agent", "operation", "module"),
+    [
+        ("service", "start", get_agent_module("service")),
+        ("fence_disk", "metadata", "standfast.agents.fence_disk"),
+        (READINESS_CHECKER, "", "standfast.agents.readiness.__main__"),
+    ],
+)
+def test_loaded_agent_runs_the_new_release_once_the_old_directory_is_gone(
+    tmp_path: Path, agent: str, operation: str, module: str
+) -> None:
+    """That happens when the new package has another Python."""
+    old, new = tmp_path / "old", tmp_path / "new"
+    copy_installation(old)
+    copy_installation(new)
+    (new / f"{module.replace('.', '/')}.py").write_text("raise SystemExit(42)\n")
+    request = RunAgent(id=1, agent=agent, operation=operation, environment=(("PYTHONPATH", str(new)),))
+    with fork_server(["env", f"PYTHONPATH={old}"]) as server:
+        assert server.run(request)[1].status != 42
+        old.rename(tmp_path / "removed")
+        assert server.run(request)[1].status == 42
 
 
 @pytest.mark.parametrize("kind", RESOURCE_AGENTS)

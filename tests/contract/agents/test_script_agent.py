@@ -240,8 +240,7 @@ def test_script_that_cannot_be_run_for_want_of_descriptors_is_not_taken_for_a_fa
     tmp_path: Path,
 ) -> None:
     file = script(tmp_path, "#!/bin/sh\n")
-    too_few = 4 if sys.version_info >= (3, 13) else 6  # 3.13 starts a process without an error pipe
-    ended = run(tmp_path, "status", descriptors=too_few, file=file)
+    ended = run(tmp_path, "status", descriptors=4, file=file)
     assert (ended.returncode, ended.stdout) == (
         SHORT,
         f"script:http: {file} cannot be run: Too many open files\n",

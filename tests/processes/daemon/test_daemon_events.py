@@ -12,7 +12,7 @@ FOLLOW = """
 from standfast.cli.follow_service import follow_service
 follow_service("db", "replica", master="db")
 """
-NOTE = """
+NOTE = """#!/usr/bin/python3
 import json
 from standfast.cli.events import event, notice, service_list, stop_processing
 with open("{log}", "a") as log:
@@ -44,6 +44,8 @@ def test_scripts_hear_of_a_lost_node_in_their_order_until_one_stops_that() -> No
             cluster.folder,
             late=('priority="50" node_state="down"', "raise SystemExit('never')"),
             broken=('priority="1" node_state="down"', "raise SystemExit('no licence')"),
+            other=('priority="1" node_state="down"', "#!/usr/bin/env sh\ngrep -o vapp2"),
+            absent=('priority="1" node_state="down"', "#!/no/such/python\n"),
             early=('priority="2" class="node" node_state="down"', NOTE.format(log=log)),
         )
         cluster.start(cluster.conf(scripts + cluster.service("web")))
@@ -54,6 +56,10 @@ def test_scripts_hear_of_a_lost_node_in_their_order_until_one_stops_that() -> No
         assert '"node_clean": false' in log.read_text()
         assert ("script.ran", "vapp2 and 1 service") in told(cluster, "early")
         assert ("script.failed", "no licence") in told(cluster, "broken")
+        assert ("script.ran", "vapp2") in told(cluster, "other")
+        assert [(event, "/no/such/python" in text) for event, text in told(cluster, "absent")][:1] == [
+            ("script.failed", True)
+        ]
         assert told(cluster, "late") == []
 
 

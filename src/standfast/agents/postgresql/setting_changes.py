@@ -7,7 +7,6 @@ Source: postgres(1), option -C; the PostgreSQL documentation, "Setting Parameter
 import os
 import re
 import shutil
-import ssl
 import subprocess
 import tempfile
 from collections.abc import Mapping
@@ -23,11 +22,13 @@ from standfast.agents.postgresql.file_settings import AUTOMATIC, describe_settin
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text, update_file
 from standfast.conf.redact import redact_arguments
 from standfast.decoding import UnreadableError, from_json
+from standfast.linux.programs import try_program
 from standfast.linux.waiting import wait_until
 from standfast.wire.steps.database_settings import SettingChange, SettingFacts, Settings, merge_history
 from standfast.wire.steps.postgresql_steps import REPLICATION_SETTINGS
 from standfast.wire.steps.replacements import DataAction, ReplaceData
 
+_CIPHERS_S_MAX = 30.0
 HISTORY = "setting-history.json"  # in the agent's directory
 QUERY_S_MAX = 30.0
 ARRIVAL_S_MAX = 30.0  # how long a secondary waits for the primary's file
@@ -144,10 +145,14 @@ def _check_settings(instance: Instance, wanted: Settings) -> None:
         if value and is_path and not os.access(instance.data / value, os.R_OK, effective_ids=True):
             raise OperationError(Exit.GENERIC, f"the server cannot read {value}; provide it on every node")
     if (ciphers := wanted.get("ssl_ciphers")) is not None:  # the rehearsal ends before TLS is set up
-        try:
-            ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).set_ciphers(ciphers)
-        except ssl.SSLError, ValueError:
-            raise OperationError(Exit.GENERIC, "ssl_ciphers selects no cipher; choose another") from None
+        # The server uses the system's OpenSSL, whose version and policy may differ from those of our Python.
+        listed = try_program(("openssl", "ciphers", "--", ciphers), timeout_s=_CIPHERS_S_MAX)
+        if listed is None:
+            raise OperationError(
+                Exit.GENERIC, "cannot run openssl to check ssl_ciphers; install that package"
+            )
+        if listed.returncode:
+            raise OperationError(Exit.GENERIC, "ssl_ciphers selects no cipher; choose another")
     text = edit_values(read_text(instance.data / AUTOMATIC), wanted)
     needed_mb = _rehearse_start(instance, text)
     if needed_mb > (memory_mb := os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") >> 20):

@@ -57,7 +57,7 @@ def main(args: Invocation) -> int:
         if not parse_host_node_mapping((word,)):
             raise UsageError(f"{word!r} is not of the form HOST=NODE")
     # The kernel's PATH has only the system directories.
-    os.environ["PATH"] = f"{Path(sys.executable).parent}:{os.environ.get('PATH') or PROGRAM_PATH}"
+    os.environ["PATH"] = f"{os.environ.get('PATH') or PROGRAM_PATH}:{Path(sys.executable).parent}"
     syslog.openlog(HANDLER_SUBCOMMAND)
     aliases, environ, err = parse_host_node_mapping(args.aliases), args.environ, args.err
     since_s, logged = time.time() - RECENT_S, ""

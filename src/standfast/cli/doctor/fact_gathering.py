@@ -188,7 +188,7 @@ def find_fence_agents(cluster: Cluster, path: str) -> Iterator[tuple[str, str]]:
     """Yield each configured fence agent with its path, or "" if it is not installed."""
     steps = [step for node in cluster.nodes for method in node.methods for step in method.steps]
     directories = os.pathsep.join(
-        part for part in (path, str(Path(sys.executable).parent), SYSTEM_PATH) if part
+        part for part in (path, SYSTEM_PATH, str(Path(sys.executable).parent)) if part
     )
     for agent in sorted({step.agent for step in steps}):
         yield agent, (is_fence_agent(agent) and find_fence_agent(agent, directories)) or ""

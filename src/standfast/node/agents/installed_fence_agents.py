@@ -135,8 +135,8 @@ class FenceAgentCatalog:
 
 
 def build_agent_search_path(path: str) -> str:
-    """Return the search path for fence agents: `path`, the Python interpreter's directory, then the system directories."""
-    return os.pathsep.join(part for part in (path, str(Path(sys.executable).parent), SYSTEM_PATH) if part)
+    """Return the search path for fence agents: `path`, the system directories, then Standfast's with its `python3`."""
+    return os.pathsep.join(part for part in (path, SYSTEM_PATH, str(Path(sys.executable).parent)) if part)
 
 
 def _read_mtime_ns(program: str) -> int:

@@ -32,7 +32,7 @@ def _load_without_openssl() -> None:
 
     The digests do come from OpenSSL in FIPS mode, and with a Python that has no built-in SHA-256, such as RHEL's.
     """
-    if (find_spec("_sha2") or find_spec("_sha256")) and not is_fips_enabled():  # renamed in Python 3.12
+    if find_spec("_sha2") and not is_fips_enabled():
         with suppress(ImportError):  # a distribution's hashlib may require OpenSSL
             _import_without("hashlib", absent="_hashlib")
             _import_without("hmac", absent="_hashlib")

@@ -1,16 +1,20 @@
 """Runs the administrator's event scripts sequentially on the coordinator node.
 
-A script is a Python program that runs in its own process, so its errors do not affect the daemon. It receives the event
+A script runs in its own process, so its errors do not affect the daemon. It receives the event
 as JSON on standard input. Like an operator, it acts through requests that the cluster may refuse.
 See docs/operate/automation.md.
 """
 
 import asyncio
 import logging
+import os
+import re
 import sys
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from itertools import count
+from pathlib import Path
 
 from msgspec import json
 
@@ -19,6 +23,7 @@ from standfast.cluster.participant import Participant
 from standfast.cluster.replication.replica import get_coordinator
 from standfast.cluster.state import ClusterState
 from standfast.conf.model import EventScript
+from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.node.agents.executor import AgentCommand, AgentExecutor
 from standfast.node.agents.output import extract_last_line
 from standfast.wire.agent_calls import STOP_PROCESSING
@@ -26,6 +31,10 @@ from standfast.wire.paths import PREFIX_VARIABLE
 
 RUN_MS_MAX = 600_000  # script timeout; the script is then killed, and the failure is logged
 QUEUE_MAX = 1000  # queued events; beyond this, the oldest are dropped and that is logged
+READ_S_MAX = 10.0  # time limit for reading a script's first lines
+HEAD_BYTES_MAX = 1024 * 1024
+_INTERPRETER_LINE = re.compile(rb"#![ \t]*([^\s\0]+)[ \t]*([^\r\n\0]*)")
+_OWN_IMPORT = re.compile(rb"\b(?:from|import)\s+standfast\b(?!\.client\b)")
 
 logger = logging.getLogger(__name__)
 
@@ -88,10 +97,10 @@ class EventScriptRunner:
                 self._has_work.clear()
 
     async def _run_script(self, script: EventScript, script_event: ScriptEvent) -> int | None:
-        arguments = (script.file,) if script.file else ("-c", script.text)
+        program, *arguments = await _build_command(script)
         order = AgentCommand(
-            program=sys.executable,
-            arguments=("-I", *arguments),
+            program=program,
+            arguments=tuple(arguments),
             environment=self._environment,
             stdin=json.encode(script_event) + b"\n",
             timeout_ms=RUN_MS_MAX,
@@ -109,3 +118,25 @@ class EventScriptRunner:
         else:
             logger.info("script.ran", extra={"script": script.name})
         return outcome.exit_code
+
+
+async def _build_command(script: EventScript) -> tuple[str, ...]:
+    """Return the command of a script: with the interpreter of its #! line, if it has one, or else with ours.
+
+    A script that imports more of Standfast than `standfast.client` always gets ours, since no other can load that.
+    """
+    own = (sys.executable, "-I")
+    if not script.file:
+        return (*own, "-c", script.text)
+    try:
+        head = await call_in_thread_with_timeout(partial(_read_head, script.file), READ_S_MAX)
+    except OSError, RuntimeError:  # the interpreter reports an unreadable file
+        head = b""
+    if (named := _INTERPRETER_LINE.match(head)) and not _OWN_IMPORT.search(head):
+        return (*(os.fsdecode(word.strip()) for word in named.groups() if word), script.file)
+    return (*own, script.file)
+
+
+def _read_head(file: str) -> bytes:
+    with Path(file).open("rb") as stream:
+        return stream.read(HEAD_BYTES_MAX)

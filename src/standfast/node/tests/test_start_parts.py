@@ -169,6 +169,7 @@ def test_daemon_gets_nothing_of_the_operators_session() -> None:
     assert sorted(found) == ["CMAN_NODENAME", "LANG", "PATH"]
     assert found["LANG"] == "de_DE.UTF-8"
     assert "/home/x" not in found["PATH"]
+    assert found["PATH"].startswith("/usr/local/sbin:")  # so that agents get the system's python3
     assert build_daemon_environment({})["LANG"] == "C.UTF-8"
 
 
