@@ -8,11 +8,10 @@ ARG BASE=docker.io/library/debian:12-slim
 FROM ${BASE}
 
 RUN apt-get update \
-    && apt-get install --yes --no-install-recommends ca-certificates iproute2 python3-venv \
+    && apt-get install --yes --no-install-recommends ca-certificates iproute2 python3 python3-pip-whl tzdata \
     && rm -rf /var/lib/apt/lists/*
 COPY . /usr/src/standfast
-# The demo is not part of an ordinary installation.
-RUN python3 -m venv /opt/standfast && /opt/standfast/bin/pip install --no-cache-dir --editable /usr/src/standfast
+RUN /usr/src/standfast/run setup
 
-ENV LANG=C.UTF-8 PATH=/opt/standfast/bin:/usr/sbin:/usr/bin
+ENV LANG=C.UTF-8 PATH=/usr/src/standfast/.venv/bin:/usr/sbin:/usr/bin
 ENTRYPOINT ["python", "-m", "standfast.devtools.demos.demo"]

@@ -1,4 +1,4 @@
-"""`./run package [NAME...]`: makes the packages, all or those for some distributions, in dist/."""
+"""`./run package [NAME...]`: builds the .deb, the .rpm or both in dist/."""
 
 import argparse
 import subprocess
@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from msgspec.structs import replace
+from rattler.exceptions import InstallerError
 
 from packages import deb, rpm
 from packages.contents import lay_out, make_wheel
@@ -22,16 +23,13 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         prog="./run package", description="Make packages for distributions, in dist/."
     )
-    names = [target.name for target in TARGETS]
-    parser.add_argument("name", nargs="*", metavar="NAME", help=f"one of {', '.join(names)} (default: all)")
+    names = [target.form.value for target in TARGETS]
+    parser.add_argument("name", nargs="*", metavar="NAME", help=f"{' or '.join(names)} (default: both)")
     parser.add_argument(
         "--arch", choices=MACHINES, default="amd64", help="the architecture of the nodes (default: amd64)"
     )
     parser.add_argument(
         "--into", type=Path, default=ROOT / "dist", metavar="FOLDER", help="another place than dist/"
-    )
-    parser.add_argument(
-        "--commit", help="of an earlier commit, without manual pages: to try an upgrade from it"
     )
     parser.add_argument(
         "--sign",
@@ -40,11 +38,11 @@ def main() -> int:
     )
     asked = parser.parse_args()
     if unknown := [name for name in asked.name if name not in names]:
-        parser.error(f'there is no distribution "{unknown[0]}"; choose among: {", ".join(names)}')
+        parser.error(f'there is no package format "{unknown[0]}"; choose among: {", ".join(names)}')
     targets = [
         replace(target, architecture=asked.arch)
         for target in TARGETS
-        if not asked.name or target.name in asked.name
+        if not asked.name or target.form in asked.name
     ]
     try:
         keys = [] if asked.sign is None else find_signing_keys(asked.sign)
@@ -56,14 +54,21 @@ def main() -> int:
         into = asked.into.resolve()
         into.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(prefix="standfast-package-") as scratch:
-            for target, package in _build_packages(targets, asked.commit, Path(scratch), into):
+            for target, package in _build_packages(targets, Path(scratch), into):
                 if keys:
-                    _say(f"the repository {into / 'repository' / target.name}")
+                    _say(f"the repository {into / 'repository' / target.form}")
                     publish_package(package, target, into / "repository", keys[0])
                 print(package, flush=True)
     except subprocess.CalledProcessError as failure:
-        words = failure.cmd[2:] if failure.cmd[0] == sys.executable else failure.cmd
+        words = (
+            failure.cmd[failure.cmd.index("-m") + 1 :] if failure.cmd[0] == sys.executable else failure.cmd
+        )
         print(f"run: {words[0]} failed; fix the error above and try again", file=sys.stderr)
+        return 1
+    except InstallerError as failure:
+        print(
+            f"run: cannot download Python ({failure}); check that conda-forge is reachable", file=sys.stderr
+        )
         return 1
     except OSError as failure:
         print(f"run: {failure.filename}: {failure.strerror}", file=sys.stderr)
@@ -71,26 +76,15 @@ def main() -> int:
     return 0
 
 
-def _build_packages(
-    targets: list[Target], commit: str | None, work: Path, into: Path
-) -> Iterator[tuple[Target, Path]]:
-    source = ROOT
-    if commit is None:
-        _say("this release and its manual pages")
-    else:
-        _say(f"the release of {commit}")
-        source, archive = work / "source", work / "source.tar"
-        source.mkdir()
-        subprocess.run(("git", "-C", ROOT, "archive", "--output", archive, "--", commit), check=True)
-        subprocess.run(("tar", "--extract", "--file", archive, "--directory", source), check=True)
-    wheel = make_wheel(source, work)
+def _build_packages(targets: list[Target], work: Path, into: Path) -> Iterator[tuple[Target, Path]]:
+    _say("this release and its manual pages")
+    wheel = make_wheel(ROOT, work)
     release = wheel.name.split("-")[1]
-    if commit is None:
-        manual = (sys.executable, "-m", "standfast.devtools.manual", ROOT / "docs", work / "share", release)
-        subprocess.run(manual, check=True)
+    manual = (sys.executable, "-m", "standfast.devtools.manual", ROOT / "docs", work / "share", release)
+    subprocess.run(manual, check=True)
     for target in targets:
-        _say(target.name)
-        folder = work / target.name
+        _say(f"the .{target.form} package")
+        folder = work / target.form
         lay_out(ROOT, target, work / "share", wheel, folder)
         build = deb.build if target.form is Form.DEB else rpm.build
         yield target, build(target, release, folder, into)

@@ -1,4 +1,4 @@
-"""Publishes packages as signed apt and dnf repositories: plain files, in one directory for each distribution.
+"""Publishes packages as signed apt and dnf repositories: plain files, in one directory for each format.
 
 Source: apt-ftparchive(1), sources.list(5) on flat repositories, createrepo_c(8), rpmsign(8).
 """
@@ -22,8 +22,8 @@ def find_signing_keys(name: str) -> list[str]:
 
 
 def publish_package(package: Path, target: Target, repository: Path, fingerprint: str) -> None:
-    """Add a package to its distribution's directory. Earlier packages stay available, for a downgrade."""
-    directory = repository / target.name
+    """Add a package to its format's directory. Earlier packages stay available, for a downgrade."""
+    directory = repository / target.form
     directory.mkdir(parents=True, exist_ok=True)
     (repository / KEY_FILE).write_bytes(_run(directory, "gpg", "--armor", "--export", fingerprint))
     sign = ("gpg", "--armor", "--digest-algo", "SHA256", "--local-user", fingerprint)

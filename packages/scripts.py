@@ -3,10 +3,15 @@
 from pathlib import Path
 
 from packages.contents import AGENT, FILES
+from packages.runtime import PYTHON
 from standfast.agents.catalogue import RESOURCE_AGENTS
 from standfast.resources.builtin import NON_OVERRIDABLE_AGENTS
 
-UNCOMPILE = "find /usr/lib/standfast/lib -name __pycache__ -prune -exec rm -rf {} +"
+# Deletes the bytecode that no package owns: that of the system's Python for standfast.client, and that of release 0.4.0.
+UNCOMPILE = (
+    f"find /usr/lib/standfast/lib \\( -name '*.pyc' ! -name '*.cpython-{PYTHON.replace('.', '')}.pyc'"
+    " -o -type d -empty \\) -delete || true"
+)
 _UNLINK = (
     f"find /usr/share/cluster -maxdepth 1 -lname /{AGENT} -delete\n"
     "find /usr/sbin/ -maxdepth 1 -lname /usr/lib/standfast/bin/fence_watchdog -delete"
@@ -24,7 +29,7 @@ def pieces(release: str, folder: Path) -> dict[str, str]:
         "@RELEASE@": release,
         "@UNCOMPILE@": UNCOMPILE,
         "@UNLINK@": _UNLINK,
-        "@AGENTS@": " ".join(_LINKED) if (folder / AGENT).exists() else "",
+        "@AGENTS@": " ".join(_LINKED),
         "@UNITS@": " ".join(name for name in names if "@" not in name),
         "@TEMPLATES@": " ".join(name for name in names if "@" in name),
     }

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from tests.manual.rules import check_command
-from tests.support.distribution import PACKAGE_TARGET
+from tests.support.distribution import DISTRIBUTION
 from tests.support.pacemaker_tools import provide_tools
 
 pytestmark = pytest.mark.system
@@ -65,7 +65,7 @@ def test_page_lists_exactly_the_commands_of_the_manual(column, read_manual):
         for words in listed
         if not any(begins_with(one, words) or begins_with(words, one) for one in real)
     }
-    assert absent == OF_OTHER_VERSIONS[PACKAGE_TARGET][column]
+    assert absent == OF_OTHER_VERSIONS[DISTRIBUTION][column]
 
 
 def test_standfast_commands_parse_and_have_their_primary_names():

@@ -1,8 +1,6 @@
 # Runs after the new files are installed and the old ones removed. Does not start anything that was stopped.
 systemd-sysusers standfast.conf || true
 @UNCOMPILE@
-find /usr/lib/standfast/lib -type d -empty -delete # rpm leaves directories that contained compiled files
-/usr/lib/standfast/bin/python3 -m compileall -q --invalidation-mode unchecked-hash /usr/lib/standfast/lib || true
 @UNLINK@
 for agent in @AGENTS@; do # links that no package owns: another one, or an administrator, may have a file of that name
   [ -e "/usr/share/cluster/$agent.sh" ] || ln -s /usr/lib/standfast/agent "/usr/share/cluster/$agent.sh" || true

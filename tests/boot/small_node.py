@@ -62,7 +62,7 @@ def make_root(root: Path) -> None:
     for name in ("proc", "sys", "dev", "run", "tmp", "root", "var/log", "var/lib/corosync", "etc/corosync"):
         (root / name).mkdir(parents=True)
     (root / "var/run").symlink_to("../run")
-    python = f"python{sys.version_info.major}.{sys.version_info.minor}"
+    python = Path("/usr/bin/python3").resolve().name  # for the fence agent
     shutil.copytree(f"/usr/lib/{python}", root / "usr/lib" / python, ignore=NEEDLESS, symlinks=True)
     packages = Path("/usr/lib/python3/dist-packages")
     for name in ("pexpect", "ptyprocess"):
@@ -93,9 +93,10 @@ def make_root(root: Path) -> None:
 
 
 def needed_by(folder: Path) -> set[str]:
-    """Return the libraries that Python's modules below a folder need."""
-    said = "".join(run_build_tool(("ldd", str(module)), "libc-bin") for module in folder.rglob("*.so"))
-    return {word for word in said.split() if word.startswith("/") and not word.endswith(":")}
+    """Return the system's libraries that the interpreter and the modules below a folder need."""
+    binaries = (*folder.glob("*/bin/python3"), *folder.rglob("*.so"))
+    said = "".join(run_build_tool(("ldd", str(binary)), "libc-bin") for binary in binaries)
+    return {word for word in said.split() if word.startswith(("/lib", "/usr/lib")) and not word.endswith(":")}
 
 
 if __name__ == "__main__":

@@ -39,7 +39,7 @@ def keyring():
 def repository(keyring, tmp_path_factory):
     """The URL of the repository, and its public key."""
     dist = tmp_path_factory.mktemp("dist")
-    built = run(*PACKAGE, "debian12", "el9", "--into", dist, "--sign", "publisher", GNUPGHOME=keyring)
+    built = run(*PACKAGE, "--into", dist, "--sign", "publisher", GNUPGHOME=keyring)
     assert built.returncode == 0, built.stderr
     handler = partial(SimpleHTTPRequestHandler, directory=dist / "repository")
     with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
@@ -81,7 +81,7 @@ def test_passphrase_is_asked_for_on_the_terminal(tmp_path):
         finally:
             os.close(terminal)
             run("gpgconf", "--kill", "gpg-agent", GNUPGHOME=home)
-    assert "BEGIN PGP SIGNATURE" in (tmp_path / "repository/debian12/InRelease").read_text()
+    assert "BEGIN PGP SIGNATURE" in (tmp_path / "repository/deb/InRelease").read_text()
 
 
 @pytest.mark.parametrize("is_trusted", [True, False])
@@ -90,7 +90,7 @@ def test_apt_downloads_the_package_only_with_the_right_key(repository, keyring, 
     for directory in ("etc/apt", "var/lib/apt/lists/partial", "var/cache/apt"):
         (tmp_path / directory).mkdir(parents=True)
     key = key if is_trusted else keyring / "stranger.asc"
-    (tmp_path / "etc/apt/sources.list").write_text(f"deb [signed-by={key}] {url}/debian12 ./\n")
+    (tmp_path / "etc/apt/sources.list").write_text(f"deb [signed-by={key}] {url}/deb ./\n")
     (tmp_path / "apt.conf").write_text(f'Dir "{tmp_path}"; APT::Sandbox::User "root";\n')
     apt = partial(run, "apt-get", cwd=tmp_path, APT_CONFIG=tmp_path / "apt.conf")
     errors = apt("update").stderr + apt("download", "standfast").stderr
@@ -101,10 +101,10 @@ def test_apt_downloads_the_package_only_with_the_right_key(repository, keyring, 
 @pytest.mark.parametrize("is_trusted", [True, False])
 def test_dnf_and_rpm_accept_only_the_right_key(repository, keyring, tmp_path, is_trusted):
     url, key = repository
-    (package,) = key.parent.glob("el9/*.rpm")
+    (package,) = key.parent.glob("rpm/*.rpm")
     key = key if is_trusted else keyring / "stranger.asc"
     (tmp_path / "standfast.repo").write_text(
-        f"[standfast]\nname=Standfast\nbaseurl={url}/el9\ngpgkey=file://{key}\nrepo_gpgcheck=1\n"
+        f"[standfast]\nname=Standfast\nbaseurl={url}/rpm\ngpgkey=file://{key}\nrepo_gpgcheck=1\n"
     )
     places = (f"--installroot={tmp_path}/root", f"--setopt=reposdir={tmp_path}", "--releasever=9")
     listing = run("dnf", *places, "--assumeyes", "list", "standfast")

@@ -5,23 +5,28 @@ Both root and the user `admin`, who may use sudo without a password, can log in 
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from functools import cache
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import pytest
 from tests.corosync.booted import ROOT, BootedMachine, reason_against, some_machines
 from tests.fencing import bmc
-from tests.support.distribution import PACKAGE_TARGET
+from tests.support.distribution import DISTRIBUTION
+from tests.support.releases import COMMITS, has_history
 from tests.support.waiting import eventually
 
 BMC_PASSWORD = "s3cret"
 COMMAND_S_MAX = 400.0
 AS_ADMIN = ("runuser", "--user", "admin", "--")
+_UNCOMPRESSED = {"DPKG_DEB_COMPRESSOR_TYPE": "none"}
 _SSHD_CONFIG = "HostKey /etc/ssh/test_key\nUsePAM yes\nSubsystem sftp internal-sftp\n"
 _POWER_SWITCH = """#!/bin/sh
 cd "$(dirname "$0")"
@@ -40,14 +45,54 @@ systemctl start systemd-user-sessions
 
 
 def build_package(directory: Path, *options: str) -> Path:
-    """Build this distribution's package from the checkout."""
+    """Put the checkout's Debian package into a directory."""
     if reason := reason_against():
         pytest.skip(reason)
-    command = (sys.executable, "-m", "packages", PACKAGE_TARGET, "--into", directory, *options)
-    environ = {**os.environ, "DPKG_DEB_COMPRESSOR_TYPE": "none"}
-    subprocess.run(command, cwd=ROOT, check=True, env=environ, stdin=subprocess.DEVNULL)
-    (package,) = directory.glob("*.deb")
-    return package
+    return _copy_package(_build_current_package(*options), directory)
+
+
+def build_previous_package(directory: Path) -> Path:
+    """Put the previous release's package into a directory, as that release's own packaging code builds it."""
+    if not has_history():
+        pytest.skip("needs the previous release; run: git fetch --unshallow")
+    return _copy_package(_build_previous_package(), directory)
+
+
+def _copy_package(built: TemporaryDirectory[str], directory: Path) -> Path:
+    (package,) = Path(built.name).glob("dist/*.deb")
+    directory.mkdir(parents=True, exist_ok=True)
+    return Path(shutil.copy(package, directory))
+
+
+@cache  # the directory lasts as long as this process
+def _build_current_package(*options: str) -> TemporaryDirectory[str]:
+    built = TemporaryDirectory(prefix="standfast-deb-", dir="/var/tmp")
+    command = (sys.executable, "-m", "packages", "deb", "--into", f"{built.name}/dist", *options)
+    subprocess.run(command, cwd=ROOT, check=True, env=os.environ | _UNCOMPRESSED, stdin=subprocess.DEVNULL)
+    return built
+
+
+@cache
+def _build_previous_package() -> TemporaryDirectory[str]:
+    built = TemporaryDirectory(prefix="standfast-deb-", dir="/var/tmp")
+    with TemporaryDirectory() as source, TemporaryDirectory() as installed:
+        environ = os.environ | _UNCOMPRESSED | {"PYTHONPATH": f"{source}/src:{installed}"}
+        install = (
+            "install",
+            "--no-deps",
+            "--no-build-isolation",
+            "--no-compile",
+            f"--target={installed}",
+            ".",
+        )
+        for command in (
+            ("git", "clone", "--quiet", "--shared", "--no-checkout", ROOT, "."),
+            ("git", "checkout", "--quiet", COMMITS[max(COMMITS)]),
+            (sys.executable, "-m", "pip", *install),  # the packaging reads the dependencies from the metadata
+            (sys.executable, "-m", "packages", DISTRIBUTION, "--into", f"{built.name}/dist"),
+        ):
+            subprocess.run(command, cwd=source, env=environ, check=True, stdin=subprocess.DEVNULL)
+    return built
 
 
 def get_ssh_key(package: Path) -> Path:

@@ -10,7 +10,6 @@ from pathlib import Path
 
 from tests.corosync.booted import KEY, ROOT, BootedMachine
 from tests.manual.pages import read_example
-from tests.support.distribution import PACKAGE_SUFFIX
 from tests.support.releases import COMMITS, extract_release
 
 LIBRARIES = "/var/lib/libraries"
@@ -52,7 +51,6 @@ def prepare_machine(machine: BootedMachine, packages: dict[str, Path]) -> None:
 
 def type_in(machine: BootedMachine, block: str, folder: str = str(ROOT)) -> str:
     """Run a block of commands in a folder of the machine, as root does; each has to succeed."""
-    block = re.sub(r"~deb\d+", PACKAGE_SUFFIX, block)  # the pages name one release's package
     return machine.must("bash", "-ec", f"cd {folder}\n{block}", timeout_s=TYPED_S_MAX)
 
 
@@ -71,6 +69,7 @@ def install(machines: Sequence[BootedMachine], checkout: str = str(ROOT)) -> Non
         for path, text in OFFLINE.items():
             machine.write(path, text)
         machine.must("ln", "-s", "-t", LIBRARIES, *ours)
+        machine.must("ln", "-sf", "-t", "/usr/local/bin", str(Path(sys.executable).resolve()))  # python3.15
     first, *others = machines
     type_in(first, read_example("install-with-pip"), checkout)
     for other in others:

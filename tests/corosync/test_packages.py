@@ -15,6 +15,7 @@ from tests.corosync.administered import (
     COMMAND_S_MAX,
     boot_with_ssh,
     build_package,
+    build_previous_package,
     emulated_bmcs,
     get_ssh_key,
 )
@@ -29,7 +30,6 @@ from tests.corosync.packaged import (
 )
 from tests.manual.pages import read_example
 from tests.scorecard.outside import Alert, Client
-from tests.support.releases import COMMITS, has_history
 from tests.support.waiting import eventually
 
 import standfast
@@ -44,6 +44,11 @@ SERVE_PAGE = "systemd-run python3 -m http.server 80 --directory /usr/share/doc/s
 FAILOVER_S_MAX = 30  # several times what an idle machine needs
 WATCHDOG_FAILOVER_S_MAX = 70
 MOVE_S_MAX = 10
+PYTHON = "/usr/lib/standfast/bin/python3"
+SHOW_TRUST = """import ssl, zoneinfo
+print(len(ssl.create_default_context().get_ca_certs()), open(zoneinfo.TZPATH[0] + "/Example").read())
+"""
+SHOW_LIBRARIES = "import ctypes, ssl; ctypes.CDLL('libssl.so.3'); print(open('/proc/self/maps').read())"
 SHOW_COROSYNC_CONF = ("sh", "-c", "cd /etc/corosync; stat -c %a corosync.conf; cat corosync.conf")
 
 
@@ -54,9 +59,7 @@ def _package(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(name="previous", scope="module")
 def _previous(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    if not has_history():
-        pytest.skip("needs the previous release; run: git fetch --unshallow")
-    return build_package(tmp_path_factory.mktemp("previous"), "--commit", COMMITS[max(COMMITS)])
+    return build_previous_package(tmp_path_factory.mktemp("previous"))
 
 
 @contextmanager
@@ -93,6 +96,24 @@ def check_coexistence(node: BootedMachine) -> None:
     assert node.must("perl", "-e", script, *exempt, "standfast-metrics.service").split() == exempt
 
 
+def check_runtime(node: BootedMachine) -> None:
+    """The bundled Python uses the system's certificates and time zones, and does not replace the system's OpenSSL."""
+    node.write("/usr/share/zoneinfo/Example", "local")
+    node.must("sed", "-i", "/END CERTIFICATE/q", "/etc/ssl/certs/ca-certificates.crt")
+    assert node.must(PYTHON, "-c", SHOW_TRUST) == "1 local\n"
+    libraries = set(re.findall(r"\S+/libssl\S+", node.must(PYTHON, "-c", SHOW_LIBRARIES)))
+    assert {Path(name).name for name in libraries} == {"libssl.sf.3", "libssl.so.3"}
+    node.must("env", "PYTHONHOME=/nowhere", "standfast", "--version")
+
+
+def test_package_has_a_stripped_interpreter_and_bytecode(package: Path, tmp_path: Path) -> None:
+    subprocess.run(("dpkg-deb", "--extract", package, tmp_path), check=True)
+    assert (tmp_path / PYTHON[1:]).stat().st_size < 10 * 2**20
+    modules = list(tmp_path.glob("usr/lib/standfast/lib/python3.15/**/*.py"))
+    assert len(modules) == len(list(tmp_path.glob("usr/lib/standfast/lib/**/*.pyc")))
+    assert "python" not in subprocess.check_output(("dpkg-deb", "--field", package, "Depends"), text=True)
+
+
 def test_programs_are_where_selinux_labels_them_as_programs(package: Path, tmp_path: Path) -> None:
     subprocess.run(("dpkg-deb", "--extract", package, tmp_path), check=True)
     usr = tmp_path.resolve() / "usr"
@@ -105,7 +126,7 @@ def test_programs_are_where_selinux_labels_them_as_programs(package: Path, tmp_p
 
 def test_programs_among_the_modules_stay_executable(package: Path, tmp_path: Path) -> None:
     subprocess.run(("dpkg-deb", "--extract", package, tmp_path), check=True)
-    (installed,) = tmp_path.glob("usr/lib/standfast/lib/*/site-packages/standfast")
+    installed = tmp_path / "usr/lib/standfast/lib/python3.15/site-packages/standfast"
     programs = find_programs(Path(standfast.__file__).parent)
     assert Path("node/attributes/bin/pacemaker-command") in programs
     assert find_programs(installed) == programs
@@ -138,6 +159,7 @@ def test_getting_started_leads_to_a_fenced_cluster(package: Path, tmp_path: Path
             "inactive"
         ] * 3  # nothing starts unasked
         check_coexistence(vapp1)
+        check_runtime(vapp1)
         vapp1.must("/usr/bin/python3", "-I", "-c", "from standfast.client import Client")
         assert vapp1.must("getent", "group", "standfast")
         assert "clustat - show the members" in vapp1.must("man", "clustat")
@@ -191,14 +213,13 @@ def traces(machine: BootedMachine) -> set[str]:
 
 
 @pytest.mark.long
-def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp_path: Path) -> None:
-    first = build_package(tmp_path, "--commit", COMMITS[1]) if has_history() else package
-    upgrade = read_example("upgrade-package")
-    with fresh_machines({"/root/first": first, "/root": package}) as machines:
+def test_previous_package_is_upgraded_restored_and_removed(package: Path, previous: Path) -> None:
+    upgrade, downgrade = read_example("upgrade-package"), "dpkg --install previous/*.deb"
+    with fresh_machines({"/root/previous": previous, "/root": package}) as machines:
         before, corosync_conf = traces(machines[0]), machines[0].must(*SHOW_COROSYNC_CONF)
         for machine in machines:
             machine.write("/etc/systemd/logind.conf.d/unattended.conf", HASTY)
-            machine.must("dpkg", "--install", f"/root/first/{first.name}", timeout_s=300)
+            type_in(machine, downgrade, "/root")
             machine.write(APT, YES)
             configure(machine, CONF.format(services=SITE))
             machine.must("standfast", "up", "--no-wait")
@@ -207,15 +228,22 @@ def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp
         )
         node, other = machines if owner(machines[0]) == "vapp1" else machines[::-1]
 
-        # The service goes on, and a changed setting stays. No rollout begins half way.
+        # The service goes on, and a changed setting stays.
         node.write("/etc/default/standfast", "STANDFAST_WATCHDOG=none\n")
-        type_in(node, upgrade, "/root")
-        refused = node.run("standfast", "rollout", "--plan", "--", "true").stderr
-        assert not has_history() or f"without rollout support runs on {other.name}" in refused
+        # Until its restart, the previous daemon runs with the new files.
+        node.must("dpkg", "--unpack", f"/root/{package.name}", timeout_s=300)
+        node.must("sh", "-c", "! find /run/standfast -xtype l | grep .")
+        job = (
+            "cron",
+            "name=job",
+            "schedule=0 0 * * *",
+            "timezone=Europe/Paris",
+            "path=/root",
+            "command=/bin/true",
+        )
+        node.must("standfast", "service", "create", "nightly", "--wait", "--resource", *job)
+        node.must("dpkg", "--configure", "standfast", timeout_s=300)
         assert read_stages(node) == ["cman", "rgmanager"]
-        if has_history():
-            assert node.run("service", "rgmanager", "stop").returncode == 1
-            assert f"upgrade {other.name} first" in node.journal("rgmanager")
         type_in(other, upgrade, "/root")
         assert f"{other.name}: same version" in node.must("standfast", "version")
         assert (starts(machines), owner(other)) == (1, node.name)
@@ -224,12 +252,23 @@ def test_package_of_the_first_release_is_upgraded_and_removed(package: Path, tmp
             lambda: "shutdown.awaited seconds=900" in node.journal(), what="logind has read our setting"
         )
 
-        if has_history():
-            later = SITE.replace("<process", '<process kill="0"')
-            other.write("/etc/cluster/cluster.conf", CONF.format(services=later))
-            back = other.run("dpkg", "--install", f"/root/first/{first.name}", timeout_s=300)
-            assert "that release does not support kill of <process>" in back.stderr
-            assert f"{node.name}: same version" in other.must("standfast", "version")
+        conf = other.must("cat", "/etc/cluster/cluster.conf")
+        later = conf.replace(
+            "</service>", '<ip address="10.77.0.150"/><endpoint name="e" tcp=":80"/></service>', 1
+        )
+        other.write("/etc/cluster/cluster.conf", later)
+        refused = other.run("dpkg", "--install", f"/root/previous/{previous.name}", timeout_s=300)
+        assert "cannot downgrade this node" in refused.stderr
+        other.write("/etc/cluster/cluster.conf", conf)
+        for machine in machines:
+            machine.must("/usr/bin/python3", "-I", "-c", "from standfast.client import Client")
+            assert "has restarted" in type_in(machine, downgrade, "/root")
+        await_health(node)
+        assert not node.seen("/usr/lib/standfast/lib/python3.15").exists()
+        assert "has restarted" in type_in(node, upgrade, "/root")
+        assert (starts(machines), owner(other)) == (1, node.name)
+        for machine in machines:
+            assert not re.findall(r".*(?:agent\.failed|Traceback).*", machine.journal())
 
         # Its removal: not from a node that may not leave; else the service goes elsewhere first.
         node.must("systemctl", "enable", "standfastd", "standfast-ask@apt-daily-upgrade")

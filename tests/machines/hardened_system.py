@@ -25,7 +25,7 @@ from standfast.devtools.emulated.hardware import Bmc, InstalledSystem
 from standfast.devtools.emulated.kernel_package import Kernel, get_cache_directory
 from standfast.devtools.emulated.storage_lab import StorageLab
 
-_PACKAGES = ("selinux-policy-default", "firewalld", "sudo", "python3-jeepney")
+_PACKAGES = ("selinux-policy-default", "firewalld", "sudo")
 _LAB_FILES = (
     "etc/hosts",
     "etc/lab-commands",

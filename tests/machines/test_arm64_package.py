@@ -1,6 +1,6 @@
 """A node with the arm64 package takes over from an x86-64 node.
 
-qemu-user runs the daemon, the agents and the commands with Debian's arm64 Python and corosync libraries.
+qemu-user runs the daemon, the agents and the commands with the package's Python and Debian's arm64 libraries.
 The kernel, systemd, corosync itself and the fence agent are the host's.
 """
 
@@ -20,16 +20,16 @@ from standfast.devtools.emulated.kernel_package import get_cache_directory
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
-LIBRARIES = "python3.11,libcfg7,libcmap4,libcpg4,libquorum5,libvotequorum8"
+LIBRARIES = "libgcc-s1,libcfg7,libcmap4,libcpg4,libquorum5,libvotequorum8"
 # A wrapper replaces the package's link to Python, because binfmt_misc would change the whole host.
 INSTALL = """
 dpkg --no-triggers --force-architecture --force-depends --install {package}
 cp -a lib/*aarch64* /usr/lib/
-cp -a --parents usr/lib/*aarch64* usr/lib/python3.11/*aarch64* usr/lib/python3.11/lib-dynload /
+cp -a --parents usr/lib/*aarch64* /
 rm /usr/lib/standfast/bin/python3
 install /dev/stdin /usr/lib/standfast/bin/python3 <<'END'
 #!/bin/bash
-exec /usr/bin/qemu-aarch64 -cpu cortex-a72 -0 "$0" {root}/usr/bin/python3.11 "$@"
+exec /usr/bin/qemu-aarch64 -cpu cortex-a72 -0 "$0" /usr/lib/standfast/bin/python3.15 "$@"
 END
 """
 
@@ -55,7 +55,7 @@ def install_arm64_node(machine: BootedMachine, package: Path) -> None:
     machine.install_system()
     machine.shown += (package.parent, root)
     machine.power_on()
-    type_in(machine, INSTALL.format(package=package, root=root), str(root))
+    type_in(machine, INSTALL.format(package=package), str(root))
     configure(machine, CONF)
     type_in(machine, "standfast node start --no-wait")
 
@@ -73,4 +73,4 @@ def test_arm64_node_fences_its_peer_and_takes_over(tmp_path: Path) -> None:
         check_failover(machines, tmp_path, "systemd name=page unit=page.service")
         mapped = vapp1.must("cat", f"/proc/{vapp1.unit('standfastd', 'MainPID')}/maps")
         assert "aarch64-linux-gnu/libcpg.so" in mapped
-        assert "site-packages/msgspec/_core.cpython-311-aarch64-linux-gnu.so" in mapped
+        assert "site-packages/msgspec/_core.cpython-315-aarch64-linux-gnu.so" in mapped

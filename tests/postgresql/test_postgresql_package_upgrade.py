@@ -1,20 +1,17 @@
 """A cluster with replicated PostgreSQL is upgraded from the previous release's package while a client writes."""
 
 import json
-import os
 import re
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
-from tests.corosync.administered import build_package
-from tests.corosync.booted import CONF, ROOT, BootedMachine, some_machines
+from tests.corosync.administered import build_package, build_previous_package
+from tests.corosync.booted import CONF, BootedMachine, some_machines
 from tests.corosync.packaged import APT, YES, configure, prepare_machine, type_in
 from tests.manual.pages import read_example
 from tests.postgresql.test_postgresql_units import ADDRESS, DEBIAN, query, shell, wait_for_status
 from tests.processes.agents.ocf_cluster import MARKS, WAIT_S_MAX
-from tests.support.releases import COMMITS, CURRENT, has_history
+from tests.support.releases import COMMITS, CURRENT
 from tests.support.waiting import eventually
 
 pytestmark = MARKS
@@ -40,32 +37,9 @@ CONFS = {"fencing": CONF.format(services=""), "quorum": UNFENCED_CONF}
 
 @pytest.fixture(name="packages", scope="module")
 def build_packages(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Path]:
-    """Both packages, by their directories on a node. The previous release packages itself, with its own layout."""
-    if not has_history():
-        pytest.skip("needs the previous release; run: git fetch --unshallow")
-    current = build_package(tmp_path_factory.mktemp("dist"))
-    source, installed = map(tmp_path_factory.mktemp, ("previous", "installed"))
-    environ = os.environ | {"PYTHONPATH": f"{source}/src:{installed}", "DPKG_DEB_COMPRESSOR_TYPE": "none"}
-    for command in (
-        ("git", "clone", "--quiet", "--shared", "--no-checkout", ROOT, "."),
-        ("git", "checkout", "--quiet", COMMITS[PREVIOUS]),
-        # The packaging reads the dependencies from the installed metadata.
-        (
-            sys.executable,
-            "-m",
-            "pip",
-            "install",
-            "--no-deps",
-            "--no-build-isolation",
-            "--no-compile",
-            f"--target={installed}",
-            ".",
-        ),
-        (sys.executable, "-m", "packages", "debian12"),
-    ):
-        subprocess.run(command, cwd=source, env=environ, check=True)
-    (previous,) = source.glob("dist/*.deb")
-    return {"/root/previous": previous, "/root": current}
+    """Both packages, by their directories on a node."""
+    previous = build_previous_package(tmp_path_factory.mktemp("previous"))
+    return {"/root/previous": previous, "/root": build_package(tmp_path_factory.mktemp("dist"))}
 
 
 def wait_for_cluster(machine: BootedMachine, count: int, protocol: int) -> None:

@@ -3,9 +3,7 @@
 import platform
 from pathlib import Path
 
-_RELEASE = platform.freedesktop_os_release().get("VERSION_ID", "")
-PACKAGE_TARGET = f"debian{_RELEASE}"  # of ./run package
-PACKAGE_SUFFIX = f"~deb{_RELEASE}"
+DISTRIBUTION = f"debian{platform.freedesktop_os_release().get('VERSION_ID', '')}"
 
 POSTGRESQL_VERSION = min(
     (int(path.parts[-3]) for path in Path("/usr/lib/postgresql").glob("[0-9][0-9]/bin/postgres")), default=15

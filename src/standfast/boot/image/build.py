@@ -98,6 +98,7 @@ def build_image(store: ImageStore, say: Callable[[str], None]) -> Manifest:
         raise make_image_error("only root can build an image, because its files have many different owners")
     if missing := [package for program, package in _PROGRAMS.items() if shutil.which(program) is None]:
         raise make_image_error(f"packages are missing; install them: apt-get install {' '.join(missing)}")
+    installation.require_bundled_runtime()
     public_key = Path(store.paths.site_public_key).read_bytes()
     own = store.site.packages
     with open_build_directory(store, say) as scratch:
@@ -111,7 +112,6 @@ def build_image(store: ImageStore, say: Callable[[str], None]) -> Manifest:
             left_out=list_excluded_paths(),
             removed=list_pruned_directories(own),
         )
-        installation.check_image_python_version(recipe.versions["python3"])
         packages = base.get_or_build_base(recipe, apt, store.build_cache, say)
         disabled = ", ".join(packages.get_file_path(base.DISABLED_UNITS).read_text().split())
         say(f"disabled, so that only the cluster starts them: {disabled}")

@@ -1,26 +1,29 @@
-"""Copies the running Standfast release into an image, at the paths described in docs/start/installation.md."""
+"""Copies the running Standfast release and its Python into an image."""
 
 import compileall
 import os
 import re
 import shutil
+import ssl
 import sys
 from importlib import metadata
 from pathlib import Path
 
 import standfast
 from standfast.boot.image.manifest import make_image_error
+from standfast.linux.bundled_runtime import is_runtime_bundled
 
 HOME = "opt/standfast"  # below the root of a node
 COMMANDS = re.compile(
     r"standfast.*|clu.*|cman_tool|ccs.*|fence_.*|mkqdisk|qdiskd|rg_test"
 )  # linked into PATH
 _SCRIPT = """\
-#!/{home}/bin/python3
+#!/{home}/bin/python3 -I
 import sys
 from {module} import {function}
 sys.exit({function}())
 """
+_PYTHON = f"python{sys.version_info.major}.{sys.version_info.minor}"
 _LEFT_OUT = shutil.ignore_patterns(
     "tests", "devtools", "__pycache__", "*.pyi", "*.c", "*.h", "*.pxd", "*.pxi"
 )
@@ -31,13 +34,12 @@ def get_standfast_version() -> str:
     return metadata.version("standfast")
 
 
-def check_image_python_version(version: str) -> None:
-    """Raise StandfastError if this installation would not run with the image's Python version."""
-    here = f"{sys.version_info.major}.{sys.version_info.minor}"
-    if ".".join(version.split(".")[:2]) != here:
+def require_bundled_runtime() -> None:
+    """Raise StandfastError unless this Python can be copied into an image. Others need this machine's libraries."""
+    if not is_runtime_bundled():
         raise make_image_error(
-            f"this Standfast uses Python {here}, but the image has Python {version}; install Standfast with "
-            "the system's python3 (see docs/start/installation.md), and build the image with that"
+            f"an image needs the Python of Standfast's package, but this installation uses {sys.base_prefix}; "
+            "install the package on this machine (docs/start/installation.md)"
         )
 
 
@@ -48,20 +50,16 @@ def copy_installation(root: Path) -> None:
 
 
 def copy_files(root: Path) -> None:
-    """Copy this release and its commands below a root directory, without bytecode. Raises OSError."""
+    """Copy this release, its Python and its commands below a root, without bytecode. Raises OSError, StandfastError."""
     home = root / HOME
-    python = f"python{sys.version_info.major}.{sys.version_info.minor}"
-    packages = home / "lib" / python / "site-packages"
+    _copy_runtime(home)
+    packages = home / "lib" / _PYTHON / "site-packages"
     packages.mkdir(parents=True)
     for name in sorted(_collect_dependencies("standfast", set())):
         _copy_distribution(metadata.distribution(name), packages, home)
     _copy_own_code(packages, home)
     public = root / "usr/lib/python3/dist-packages/standfast"  # for applications
     shutil.copytree(packages / "standfast/client", public / "client", dirs_exist_ok=True)
-    (home / "bin").mkdir()
-    (home / "pyvenv.cfg").write_text("home = /usr/bin\ninclude-system-site-packages = false\n")
-    for link in ("python3", python, "python"):
-        (home / "bin" / link).symlink_to(f"/usr/bin/{python}")
     _write_entry_point_scripts(root, home)
 
 
@@ -71,6 +69,35 @@ def compile_code(root: Path) -> None:
         root / HOME / "lib", quiet=2, stripdir=str(root), prependdir="/", workers=os.cpu_count() or 1
     ):
         raise make_image_error("some installed Python files cannot be compiled; reinstall Standfast")
+
+
+def _copy_runtime(home: Path) -> None:
+    """Copy the interpreter, its libraries, and its links to the system's certificates and time zones."""
+    require_bundled_runtime()
+    source = Path(sys.base_prefix)
+    unused = shutil.ignore_patterns("__pycache__", "site-packages", "ensurepip", "venv")
+    for name in (f"lib/{_PYTHON}", "licenses", "ssl"):
+        shutil.copytree(source / name, home / name, symlinks=True, ignore=unused)
+    for directory in ("bin", "share"):
+        (home / directory).mkdir()
+    shutil.copy(source / "share/zoneinfo", home / "share", follow_symlinks=False)
+    for link in ("python3", "python"):
+        (home / "bin" / link).symlink_to(_PYTHON)
+    compiled_prefix = Path(ssl.get_default_verify_paths().openssl_cafile).parents[1]
+    old, new = os.fsencode(compiled_prefix), f"/{HOME}".encode()
+    for binary in (source / "bin" / _PYTHON, *source.glob("lib/*.sf.*")):
+        copy = home / binary.relative_to(source)
+        copy.write_bytes(_replace_in_c_strings(binary.read_bytes(), old, new))
+        copy.chmod(0o755)
+    for settings in home.glob(f"lib/{_PYTHON}/_sysconfig*"):
+        settings.write_bytes(settings.read_bytes().replace(old, new))
+
+
+def _replace_in_c_strings(content: bytes, old: bytes, new: bytes) -> bytes:
+    """Replace a compiled-in directory with one that is no longer, and keep every offset in the file."""
+    assert len(new) <= len(old)
+    pattern = re.escape(old) + rb"[^\0]*"
+    return re.sub(pattern, lambda found: found[0].replace(old, new).ljust(len(found[0]), b"\0"), content)
 
 
 def _collect_dependencies(name: str, found: set[str]) -> set[str]:

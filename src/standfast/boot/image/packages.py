@@ -12,7 +12,7 @@ NODE_PACKAGES = (
     *("systemd-sysv", "udev", "dbus", "kmod", "netbase", "busybox-static", "openssl"),
     *("corosync", "fence-agents", "ipmitool", "iproute2", "iputils-arping", "iputils-ping", "procps"),
     *("openssh-server", "chrony", "nfs-common", "systemd-journal-remote", "curl", "less", "python3"),
-    *("nano", "vim-tiny"),
+    *("nano", "vim-tiny", "ca-certificates", "tzdata"),
 )
 PACKAGES = (*NODE_PACKAGES, "apache2")
 

@@ -187,7 +187,6 @@ def _install_packages(parts: Path, progress: Callable[[str], None]) -> base.Base
         left_out=packages.list_excluded_paths(),
         removed=packages.list_pruned_directories(()),
     )
-    installation.check_image_python_version(recipe.versions["python3"])
     return base.get_or_build_base(recipe, state, parts, progress)
 
 

@@ -1,6 +1,6 @@
 """Runs `standfast boot image build` for a lab's boot server, with the host's network and a cache that outlives the lab.
 
-An image has the Debian release and the Python of the system that builds it. For another release than the host's, the
+An image has the Debian release of the system that builds it. For another release than the host's, the
 command therefore runs in a system of that release from `./run fresh`, into which the boot server's files are mounted.
 """
 
