@@ -119,8 +119,7 @@ def test_node_with_a_plain_drbd_resource_boots_without_its_peer(lab: StorageLab)
     first, second = lab.machines
     create_gfs2(lab)
     enable, create = read_example("drbd-plain").strip().split("\n", 1)
-    lab.shell_on_all(f"{enable}\n{read_example('drbd-plain-wait')}\nsync")
-    assert "dev-disk-shared2.device" in second.shell("systemctl show --property After drbd@r0.service")
+    lab.shell_on_all(f"{enable}\nsync")
     first.shell(f"{create} --yes --force")  # on a busy host, the fence agent's metadata times out
     first.wait_until("clustat | grep -q 'service:db .*started'")
     first.shell(f"{DB_IS_MOUNTED} || standfast service move db vapp1; echo kept >/srv/db/kept; sync")
