@@ -237,6 +237,21 @@ def test_move_waits_for_the_stop_of_a_second_instance(nodes: Sequence[Machine]) 
 
 
 @pytest.mark.long
+def test_second_instance_is_stopped_at_the_first_probe_of_a_new_daemon(nodes: Sequence[Machine]) -> None:
+    owner, standby = nodes
+    owner.must("standfast", "service", "check", "web")
+    owner.must("clusvcadm", "-l")
+    standby.must("/etc/init.d/web", "start")
+
+    standby.must("standfast", "node", "restart-daemon")
+    owner.must("clusvcadm", "-u")
+
+    owner.run("standfast", "service", "check", "web")
+    eventually(lambda: not list_web_resources(standby))
+    assert len(list_web_resources(owner)) == 3
+
+
+@pytest.mark.long
 def test_second_server_mount_and_ocf_resource_are_stopped() -> None:
     resources = (
         "fs name=disk device=/dev/shared1 mountpoint=/run/disk",

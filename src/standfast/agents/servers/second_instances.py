@@ -17,17 +17,21 @@ from pathlib import Path
 from msgspec import Struct
 
 from standfast.agents.contract import parameter
+from standfast.agents.servers.redis_persistence import Persistence
 from standfast.linux.process_table import (
     list_other_pids,
     read_proc_file,
     read_process_name,
     read_process_stat,
 )
+from standfast.linux.unit_guard import read_local_config
+from standfast.resources.managed_units import list_replaced_units
 from standfast.wire.paths import PREFIX_VARIABLE
 
 SERVER_AGE_S_MIN = 2.0  # a younger process may only be testing the configuration, or signalling a server
 
 _TEST_OPTIONS = frozenset(("-t", "-T", "-C", "--help"))
+_MYSQL_DATA = "/var/lib/mysql"
 
 
 class RunningProgram(Struct, frozen=True):
@@ -154,11 +158,20 @@ def _find_servers(
     directory = parameter(env, server.directory_parameter) if server.directory_parameter else ""
     if "postgres" in server.programs and config.name == "postgresql.conf":
         directory = str(config.parent)
+    given = {name.removeprefix("OCF_RESKEY_"): env[name] for name in env if name.startswith("OCF_RESKEY_")}
+    is_usual = bool(list_replaced_units(env["OCF_RESOURCE_TYPE"].lower(), given, read_local_config))
+    if (
+        is_usual and not directory and "redis-server" in server.programs
+    ):  # its title hides the configuration file
+        with suppress(OSError):
+            directory = str(Persistence(str(config), ()).directory).rstrip("/")
     paths = {os.path.normpath(path) for path in (str(config), directory) if path.strip("/")}
     for program in _select_main_processes([found for found in programs if found.name in server.programs]):
         words = " ".join(program.words).split()[1:]
         if not _TEST_OPTIONS.isdisjoint(words) or _read_age_s(program.pid) < SERVER_AGE_S_MIN:
             continue
+        if is_usual:  # mariadbd-safe passes the default explicitly
+            words = [word for word in words if word.rstrip("/") != f"--datadir={_MYSQL_DATA}"]
         is_named = any(os.path.normpath(word.rpartition("=")[2]) in paths for word in words)
         is_default = str(config) in server.default_files and not any(
             word.startswith(server.options) for word in words

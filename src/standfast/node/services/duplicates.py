@@ -8,6 +8,7 @@ The status check of a script or an external agent may describe the owner's insta
 PID file or request the service's URL. Its stop could then harm that instance. Such a check is therefore trusted only
 after it has failed here while the service was started elsewhere. It loses that trust if it still succeeds after a stop,
 or if the service has restarted between a stop and the next success. No resource is stopped more than STOPS_MAX times a day.
+A file in /run records the trust, so that the next daemon stops a second instance that it finds at its first probe.
 
 The cluster does not know of these stops. An operation that it assigns to this node meanwhile waits for the running stop,
 and no further one begins.
@@ -17,10 +18,13 @@ import asyncio
 import math
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.checksums import compute_checksum
 from standfast.cluster.maintenance.node_marks import list_active_marks
 from standfast.cluster.modes import is_managed, may_take_initiative
 from standfast.cluster.participant import Participant, compute_permission
@@ -28,6 +32,7 @@ from standfast.cluster.state import MemberStatus
 from standfast.conf.agent_traits import Trait, has_trait
 from standfast.conf.resource_identity import is_single_node_resource
 from standfast.ids import ServiceName
+from standfast.linux.file_replacement import remove_file
 from standfast.node.agents.installed_agents import AgentProgram
 from standfast.node.services.all_services import LocalServiceManager
 from standfast.node.services.readiness_inputs import add_findings
@@ -39,6 +44,7 @@ from standfast.resources.resource import ResourceNode
 from standfast.resources.walk import make_shallowest_check, make_step
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.ledger import DUPLICATE_STOPPED, DUPLICATE_SUSPECTED
+from standfast.wire.paths import paths_under
 from standfast.wire.readiness import FindingKind, Readiness, ReadinessFinding, ServiceResult
 
 SEARCHES_MAX = 2  # at a time, so that they do not compete with the checks of this node's own services
@@ -57,14 +63,24 @@ _GENERIC_ERROR = 1  # which many scripts return if their program is not running
 
 
 class _History(Struct):
-    """What this daemon has learned about one resource. The first three fields concern an unverified status check."""
+    """What this daemon has learned about one resource. The first four fields concern an unverified status check."""
 
+    trust_file: Path
     is_trusted: bool = False
     is_disproved: bool = False  # it has succeeded after a successful stop, so it is never trusted again
     stopped_in: int | None = None  # the service's generation at the last stop, until a later probe fails
     stops_s: tuple[float, ...] = ()
     has_failed_stop: bool = False
     is_suspicion_logged: bool = False
+
+    def save_trust(self) -> None:
+        """Record the trust, except between a stop and the probe that shows whether the stop has harmed the owner."""
+        if self.is_trusted and self.stopped_in is None:
+            with suppress(OSError):  # the next daemon then only reports a second instance
+                self.trust_file.parent.mkdir(exist_ok=True)
+                self.trust_file.touch()
+        else:
+            remove_file(self.trust_file)
 
 
 class DuplicateSearch:
@@ -123,7 +139,9 @@ class DuplicateSearch:
     def retain(self, services: Collection[str]) -> None:
         """Forget all other services."""
         self._searched_s = {name: at_s for name, at_s in self._searched_s.items() if name in services}
-        self._histories = {name: known for name, known in self._histories.items() if name in services}
+        for name in self._histories.keys() - services:
+            for history in self._histories.pop(name).values():
+                remove_file(history.trust_file)
         self._findings = {name: known for name, known in self._findings.items() if name in services}
 
     def handle_state_change(self) -> None:
@@ -148,6 +166,14 @@ class DuplicateSearch:
     def _get_root(self, name: ServiceName) -> ResourceNode | None:
         tree = self._manager.definitions.get_tree(name)
         return None if tree is None else tree.root
+
+    def _get_history(self, name: ServiceName, node: ResourceNode) -> _History:
+        known, key = self._histories.setdefault(name, {}), (_get_label(node), node.parameters)
+        if key not in known:
+            checksum = compute_checksum(repr((name, *key)).encode(), size=16)
+            file = Path(paths_under(self._manager.prefix).run_dir, "trusted-monitors", checksum)
+            known[key] = _History(file, is_trusted=file.exists())
+        return known[key]
 
     def _is_unverified(self, node: ResourceNode) -> bool:
         """Return True if the resource's status check is not Standfast's own code."""
@@ -219,13 +245,14 @@ class DuplicateSearch:
             label, is_probed = _get_label(node), self._needs_probe(node)
             if not is_probed and label not in certain:
                 continue
-            history = self._histories.setdefault(name, {}).setdefault((label, node.parameters), _History())
+            history = self._get_history(name, node)
             is_running = await self._probe(context, node) if is_probed else True
             if (record := self._find_record_for(context, node)) is None or is_running is None:
                 continue
             if not is_running:
                 history.is_trusted, history.stopped_in = not history.is_disproved, None
                 history.has_failed_stop = False
+                history.save_trust()
                 continue
             if history.stopped_in not in (
                 None,
@@ -234,6 +261,7 @@ class DuplicateSearch:
                 history.is_trusted = False
             if may_stop and self._is_stop_due(node, history) and self._may_stop(record):
                 history.stopped_in = record.generation
+                history.save_trust()
                 if await self._stop(context, node, history):
                     has_stopped = True
                     continue
