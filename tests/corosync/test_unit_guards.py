@@ -1,6 +1,9 @@
 """Only the cluster starts a managed unit, although it is enabled on every node, as Debian leaves it."""
 
+import subprocess
 from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 from tests.corosync.booted import BootedMachine, two_machines
@@ -23,6 +26,8 @@ STOPS_AND_STARTS = {
     "postinst": "deb-systemd-invoke start billing.service",
 }
 GUARDS = "/etc/systemd/system/*.d/standfast-guard.conf"
+GENERATOR = "/etc/systemd/system-generators/systemd-sysv-generator"
+LDAP = "-Q -Y EXTERNAL -H ldapi:///"
 
 
 @pytest.fixture(name="pair", scope="module")
@@ -80,6 +85,39 @@ def install_package(machine: BootedMachine, scripts: dict[str, str]) -> None:
     machine.must("sh", "-ec", "dpkg-deb --build /run/deb /run/billing.deb; dpkg --install /run/billing.deb")
 
 
+def upgrade_packages(machines: Pair, directory: Path, packages: str) -> None:
+    """Reinstall Debian's packages, which runs the scripts of an upgrade."""
+    subprocess.run(("apt-get", "download", *packages.split()), cwd=directory, capture_output=True, check=True)
+    install = (
+        "DEBIAN_FRONTEND=noninteractive dpkg --install --force-confold --force-depends-version --no-triggers"
+    )
+    for machine in machines:
+        for file in directory.glob("*.deb"):
+            machine.write(f"/run/{directory.name}/{file.name}", file.read_bytes())
+        machine.must("sh", "-c", f"{install} /run/{directory.name}/*.deb", timeout_s=200)
+
+
+def list_listeners(machine: BootedMachine, port: int) -> str:
+    return machine.must("ss", "-Hltnp", f"sport = {port}")
+
+
+@contextmanager
+def run_server(pair: Pair, unit: str, port: int, *resource: str) -> Iterator[Pair]:
+    """Make a service of a server whose unit runs on both nodes. Yield its owner and standby, and expect no failure."""
+    for machine in pair:
+        machine.must("sh", "-ec", f"systemctl enable {unit}; systemctl start {unit}")
+    create_service(pair[0], unit, "recovery=relocate", "--resource", *resource)
+    (owner,) = (machine for machine in pair if list_listeners(machine, port))
+    (standby,) = (machine for machine in pair if machine is not owner)
+    yield owner, standby
+    eventually(lambda: "healthy" in owner.must("standfast", "status", "--summary"), what="it is healthy")
+    assert (bool(list_listeners(owner, port)), list_listeners(standby, port)) == (True, "")
+    owner.must("standfast", "service", "delete", unit, "--yes", "--wait")
+    eventually(lambda: not list_listeners(owner, port), what="the server stops")
+    for machine in pair:
+        machine.must("systemctl", "disable", "--now", unit)
+
+
 def test_unit_that_ran_on_every_node_runs_once(pair: Pair) -> None:
     owner, standby = pair
     assert (list_active(owner, *UNITS), list_active(standby, *UNITS)) == ([*UNITS], [])
@@ -120,9 +158,11 @@ def test_unit_is_given_back_while_it_is_unmanaged(pair: Pair, begin: str, end: s
     owner, standby = pair
     standby.must("standfast", *begin.split())
     eventually(lambda: can_start(standby), what="the unit starts")
+    eventually(lambda: owner.unit("billing", "Restart") == "always", what="systemd restarts the unit")
     standby.must("systemctl", "stop", *UNITS)
     standby.must("standfast", *end.split())
     assert not can_start(standby)
+    eventually(lambda: owner.unit("billing", "Restart") == "no", what="the cluster restarts the unit")
     assert list_active(owner, "billing") == ["billing"]
 
 
@@ -203,6 +243,131 @@ def test_server_whose_unit_ran_on_every_node_runs_once(pair: Pair, kind: str, un
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("state", ["enable", "disable"])
+def test_package_upgrade_stops_mariadb_while_it_opens_the_data(
+    pair: Pair, tmp_path: Path, state: str
+) -> None:
+    with run_server(pair, "mariadb", 3306, "mariadb") as (owner, _):
+        owner.must("systemctl", state, "mariadb")
+        owner.must("mariadb", "-e", "create or replace database shop; create table shop.t as select 42")
+        before = list_listeners(owner, 3306)
+
+        upgrade_packages(pair, tmp_path, "mariadb-server")
+
+        eventually(lambda: list_active(owner, "mariadb"), what="the server has started")
+        assert list_listeners(owner, 3306) not in {before, ""}
+        assert "lock" not in owner.must("journalctl", "--identifier=mariadb-server.postinst")
+        owner.must("systemctl", "restart", "mariadb")
+        assert owner.must("mariadb", "-Ne", "select * from shop.t") == "42\n"
+        assert "resources.standfast" in owner.must("sh", "-c", "cat /proc/$(pidof mariadbd)/cgroup")
+
+
+@pytest.mark.long
+def test_package_upgrade_restarts_slapd_in_place_but_a_manual_stop_is_a_failure(
+    pair: Pair, tmp_path: Path
+) -> None:
+    for machine in pair:
+        machine.must("sh", "-ec", f"rm {GENERATOR}; systemctl daemon-reload")  # slapd has only an init script
+    with run_server(pair, "slapd", 389, "openldap", "url_list=ldap:/// ldapi:///") as (owner, standby):
+        change = "dn: cn=config\nchangetype: modify\nreplace: olcIdleTimeout\nolcIdleTimeout: 77\n"
+        owner.must("sh", "-c", f'printf %s "$0" | ldapmodify {LDAP}', change)
+        before = list_listeners(owner, 389)
+
+        upgrade_packages(pair, tmp_path, "slapd")
+
+        assert list_listeners(owner, 389) not in {before, ""}
+        assert "olcIdleTimeout: 77" in owner.must(
+            "ldapsearch", *LDAP.split(), "-b", "cn=config", "-s", "base"
+        )
+        owner.must("systemctl", "stop", "slapd")
+        eventually(lambda: list_active(standby, "slapd"), what="the failover")
+        owner.must("standfast", "service", "move", "slapd", owner.name, "--wait")
+    for machine in pair:
+        machine.must("sh", "-ec", f"ln -s /dev/null {GENERATOR}; systemctl daemon-reload")
+
+
+@pytest.mark.long
+def test_package_upgrade_replaces_the_master_of_nginx_without_a_failure(pair: Pair, tmp_path: Path) -> None:
+    with run_server(pair, "nginx", 80, "nginx") as (owner, _):
+        before = owner.must("cat", "/run/nginx.pid")
+
+        upgrade_packages(pair, tmp_path, "nginx nginx-common")
+
+        pid = owner.must("cat", "/run/nginx.pid")
+        assert pid != before
+        (record,) = owner.seen("/run/standfast/processes").glob("nginx%3A*")
+        eventually(
+            lambda: record.read_text().split()[0] == pid.strip(), what="the monitor finds the new master"
+        )
+        owner.write("/etc/nginx/conf.d/new.conf", "server { listen 8083; return 200; }")
+        owner.must("systemctl", "reload", "nginx")
+        assert list_listeners(owner, 8083)
+
+
+@pytest.mark.long
+def test_nfs_server_fails_over_although_its_unit_is_enabled(pair: Pair) -> None:
+    for machine in pair:
+        machine.must("mkdir", "/srv/files")
+    with run_server(pair, "nfs-ganesha", 2049, "nfsserver", "server=ganesha", "path=/srv/files") as (
+        owner,
+        standby,
+    ):
+        for machine in (standby, owner):
+            machine.must("deb-systemd-invoke", "restart", "nfs-ganesha.service")
+            machine.must("standfast", "service", "move", "nfs-ganesha", machine.name, "--wait")
+            assert list_listeners(machine, 2049)
+
+
+@pytest.mark.long
+def test_redis_with_an_included_file_replaces_its_unit(pair: Pair) -> None:
+    for machine in pair:
+        machine.write("/etc/redis/limits.conf", "maxclients 77\n")
+    with run_server(
+        pair, "redis-server", 6379, "redis", "redis_options=--include /etc/redis/limits.conf"
+    ) as (_, standby):
+        assert not can_start(standby, "redis-server")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("kind", "unit", "port", "command"),
+    [
+        ("redis", "redis-server", 6379, "setpriv --reuid=redis redis-server /etc/redis/redis.conf"),
+        ("mariadb", "mariadb", 3306, "mariadbd-safe"),
+    ],
+    ids=["redis", "mariadbd-safe"],
+)
+def test_server_that_is_started_manually_is_stopped(
+    pair: Pair, kind: str, unit: str, port: int, command: str
+) -> None:
+    with run_server(pair, unit, port, kind) as (owner, standby):
+        standby.must("setsid", "-f", "sh", "-c", f"exec {command} </dev/null >/dev/null 2>&1")
+        eventually(lambda: list_listeners(standby, port), what="the second instance")
+
+        def is_stopped() -> bool:
+            owner.run("standfast", "service", "check", unit)
+            return not list_listeners(standby, port)
+
+        eventually(is_stopped, what="it is stopped", within_s=120)
+
+
+@pytest.mark.long
+def test_node_that_was_offline_stops_the_unit_of_a_new_server_when_it_joins(pair: Pair) -> None:
+    first, second = sorted(pair, key=lambda machine: not list_active(machine, "billing"))
+    second.must("systemctl", "enable", "apache2")
+    second.run("systemctl", "poweroff")
+    second.await_end()
+    create_service(first, "site", "--resource", "apache")
+
+    second.power_on()
+
+    await_guard(second, "apache2")
+    eventually(lambda: not list_listeners(second, 80), what="the unit stops")
+    first.must("standfast", "service", "delete", "site", "--yes", "--wait")
+    second.must("systemctl", "disable", "apache2")
+
+
+@pytest.mark.long
 def test_second_instance_leaves_the_server_of_the_node_running(pair: Pair) -> None:
     for machine in pair:
         machine.must("sh", "-ec", "systemctl start redis-server; install -d -o redis /srv/cache")
@@ -220,6 +385,23 @@ def test_deleted_service_gives_its_units_back(pair: Pair) -> None:
         eventually(lambda machine=machine: not list_active(machine, *UNITS), what="the service stops")
         eventually(lambda machine=machine: machine.unit("billing", "Restart") == "always", what="no guard")
         assert can_start(machine)
+
+
+@pytest.mark.long
+def test_drbd_unit_waits_for_its_backing_disks(pair: Pair) -> None:
+    node, _ = pair
+    node.write(
+        "/usr/local/sbin/drbdadm", '#!/bin/sh\ntouch /run/asked; echo "/run/$2.disk"; echo none\n', 0o755
+    )
+    node.write(
+        "/run/systemd/system/drbd@.service",
+        "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=ls /run/%I.disk\n",
+    )
+    node.must("systemctl", "start", "--no-block", "drbd@r0")
+    eventually(node.seen("/run/asked").exists, what="the unit asks for the disks")
+    assert node.unit("drbd@r0", "SubState") == "start-pre"
+    node.must("touch", "/run/r0.disk")
+    eventually(lambda: list_active(node, "drbd@r0"), what="the unit has started")
 
 
 @pytest.mark.long

@@ -12,6 +12,7 @@ Source: systemd.unit(5), "Conditions and Asserts".
 """
 
 import glob
+import os
 import re
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
@@ -19,6 +20,7 @@ from enum import StrEnum
 from pathlib import Path
 
 from standfast.linux.file_replacement import remove_file, replace_file_durably
+from standfast.linux.files import read_file
 from standfast.linux.systemd import COROSYNC_UNIT, DAEMON_UNIT, Systemd
 
 UNIT_DIRECTORY = Path("/etc/systemd/system")
@@ -70,6 +72,14 @@ def clear_mark(unit: str, mark: Mark) -> None:
     """Remove a unit's mark, if it has one."""
     if can_guard(unit):
         remove_file(_locate_mark(unit, mark))
+
+
+def read_local_config(path: str) -> str | None:
+    """Return the text of a file in /etc, or None. A file elsewhere may be on a shared disk, which can hang."""
+    with suppress(OSError):
+        if os.path.normpath(path).startswith("/etc/"):
+            return read_file(Path(path)).decode(errors="replace")
+    return None
 
 
 def install_guards(

@@ -6,7 +6,7 @@ own unit is left alone.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from msgspec import Struct
 
@@ -15,6 +15,11 @@ from standfast.wire.agent_calls import normalize_unit_name
 _DEBIAN_POSTGRESQL = re.compile(r"/(?:etc|var/lib)/postgresql/([0-9.]+)/([\w.-]+)(?:/postgresql\.conf)?")
 _RED_HAT_POSTGRESQL = re.compile(r"/var/lib/pgsql/(?:([0-9.]+)/)?data(?:/postgresql\.conf)?")
 _DATA_OPTION = re.compile(r"(?:^|\s)-D\s*(\S+)")
+_REDIS_INCLUDE = re.compile(r"""(?:^|\s)--include\s+["']?([^\s"']*)""")
+_REDIS_FILE_SETTING = re.compile(r"""(?im)^[ \t]*(?:dir|dbfilename|include)[ \t]+["']?([^\s"']*)""")
+
+ReadConfig = Callable[[str], str | None]
+"""Returns the text of a configuration file on this node, or None if it is unknown."""
 
 
 class _Server(Struct, frozen=True):
@@ -50,6 +55,8 @@ _SERVERS = {
     "mariadb": _MYSQL,
     "mysql": _MYSQL,
     "named": _Server(("named",), {"config_file": ("/etc/named.conf", "/etc/bind/named.conf")}, r"-[ct]"),
+    # Either server occupies the NFS port. The kernel's unit starts nfsdcld even if systemd skips the unit itself.
+    "nfsserver": _Server(("nfs-server", "nfsdcld", "nfs-ganesha"), {}),
     "nginx": _Server(("nginx",), {"config_file": ("/etc/nginx/nginx.conf",)}, r"-[cp]"),
     "openldap": _Server(
         ("slapd",),
@@ -68,7 +75,7 @@ _SERVERS = {
             "config_file": ("/etc/redis/redis.conf", "/etc/redis.conf", "/etc/valkey/valkey.conf"),
             "directory": ("/var/lib/redis", "/var/lib/valkey"),
         },
-        r"--dir|--dbfilename|--include",
+        r"--dir|--dbfilename",
     ),
     "samba": _Server(
         ("smbd", "nmbd", "smb", "nmb"), {"config_file": ("/etc/samba/smb.conf",)}, r"-s|--configfile"
@@ -79,10 +86,10 @@ _SERVERS = {
 }
 
 
-def list_managed_units(kind: str, parameters: Mapping[str, str]) -> tuple[str, ...]:
+def list_managed_units(kind: str, parameters: Mapping[str, str], read: ReadConfig) -> tuple[str, ...]:
     """Return the units that a resource runs through or replaces."""
     unit = find_own_unit(kind, parameters)
-    return list_replaced_units(kind, parameters) if unit is None else (unit,)
+    return list_replaced_units(kind, parameters, read) if unit is None else (unit,)
 
 
 def find_own_unit(kind: str, parameters: Mapping[str, str]) -> str | None:
@@ -95,7 +102,7 @@ def find_own_unit(kind: str, parameters: Mapping[str, str]) -> str | None:
     return None
 
 
-def list_replaced_units(kind: str, parameters: Mapping[str, str]) -> tuple[str, ...]:
+def list_replaced_units(kind: str, parameters: Mapping[str, str], read: ReadConfig) -> tuple[str, ...]:
     """Return the distributions' units that would start the same server as the resource's agent."""
     if kind in {"postgres-8", "postgresql-replica"}:
         return _list_postgresql_units(parameters)
@@ -110,7 +117,18 @@ def list_replaced_units(kind: str, parameters: Mapping[str, str]) -> tuple[str, 
     )
     if any(re.match(server.other_files, word) for word in options):
         return ()
+    includes = _REDIS_INCLUDE.findall(parameters.get("redis_options", ""))
+    if not all(_keeps_redis_data(read(file)) for file in includes):
+        return ()
     return tuple(f"{name}.service" for name in server.units)
+
+
+def _keeps_redis_data(included: str | None) -> bool:
+    """Return whether an included file is known to select no other data than the distribution's."""
+    usual = {"dump.rdb", *_SERVERS["redis"].usual["directory"]}
+    return included is not None and all(
+        value.rstrip("/") in usual for value in _REDIS_FILE_SETTING.findall(included)
+    )
 
 
 def _list_postgresql_units(parameters: Mapping[str, str]) -> tuple[str, ...]:

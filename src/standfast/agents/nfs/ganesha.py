@@ -31,6 +31,7 @@ from standfast.agents.program_output import open_output, output_path
 from standfast.agents.programs import REPORT_BYTES_MAX
 from standfast.agents.servers import server_process
 from standfast.agents.servers.server_agent import create_config_directory
+from standfast.agents.servers.unit_forwarding import stop_replaced_units
 from standfast.decoding import UnreadableError, from_json
 from standfast.linux.distribution import suggest_install
 from standfast.linux.file_replacement import replace_file
@@ -71,6 +72,7 @@ def stop(env: Mapping[str, str], out: TextIO) -> None:
     """Stop the server, unless it belongs to another resource."""
     server_process.stop_server(env, out)
     ganesha_bus.stop_bus(env, out)
+    stop_replaced_units(env, "nfsserver")
     there = _read_server_state(env)
     if there is not None and there.resource == get_instance_name(env):
         _locate_state_file(env).unlink(missing_ok=True)
@@ -163,12 +165,9 @@ def _restart_server(env: Mapping[str, str], out: TextIO, grants: tuple[ExportGra
             Exit.GENERIC, f"{there.resource} is running on this node; a node can have only one nfsserver"
         )
     server_process.stop_server(env, out)
+    stop_replaced_units(env, "nfsserver")
     if is_nfs_responding():
-        raise OperationError(
-            Exit.GENERIC,
-            "another NFS server is running on this node; stop and disable it with: systemctl disable --now "
-            "nfs-server nfs-ganesha",
-        )
+        raise OperationError(Exit.GENERIC, "another NFS server is running on this node; stop it")
     directory = get_state_directory(env) / "ganesha"
     _write_config_and_state(
         env,

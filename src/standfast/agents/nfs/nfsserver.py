@@ -53,6 +53,7 @@ from standfast.agents.programs import run_checked, run_program, run_systemctl_ch
 from standfast.agents.servers.resource_processes import check_not_suspended
 from standfast.agents.servers.server_agent import find_program, get_service_addresses
 from standfast.agents.servers.server_process import Command, find_main_pid, start_server, stop_server
+from standfast.agents.servers.unit_forwarding import stop_replaced_units
 from standfast.agents.storage.mounts import create_mount_point, find_mount_at, mount
 from standfast.agents.storage.selffence import self_fence_or_fail
 from standfast.linux.process_table import read_proc_file
@@ -112,6 +113,7 @@ def _stop_system_server(env: Mapping[str, str], out: TextIO) -> None:
 
     Stopping nfs-server.service leaves nfsdcld and rpc.statd running, and an NFSv3 mount starts rpc.statd.
     """
+    stop_replaced_units(env, "nfsserver")
     for pid, program in find_daemons(_UNITS).items():
         with suppress(OSError, OperationError):  # a helper that then fails to start is reported
             unit = _UNITS[program]
@@ -227,6 +229,7 @@ def _owns_nfs_server(env: Mapping[str, str]) -> bool:
 
 def _stop(env: Mapping[str, str], out: TextIO) -> None:
     _stop_server(env, out)
+    stop_replaced_units(env, "nfsserver")
     with suppress(OSError, OperationError):
         locate_resource_run_file(env, _REPLACED_STATD).unlink()
         run_systemctl_checked("start", "--no-block", _UNITS["rpc.statd"])  # for the node's own mounts

@@ -23,8 +23,12 @@ FORGOTTEN_NS = 60 * 10**9  # age after which an empty group is removed
 
 def make_group(env: Mapping[str, str]) -> Path | None:
     """Return the resource's control group, creating it if needed, or None if that is impossible."""
-    if (group := _read_recorded_group(env)) is not None and group.is_dir():
-        return group
+    if (group := _read_recorded_group(env)) is not None:
+        with suppress(
+            OSError
+        ):  # an empty one may have been removed, and the caller may belong to another unit
+            group.mkdir(exist_ok=True)
+            return group
     try:
         own = _find_own_group()
         if own is None:

@@ -28,6 +28,7 @@ from standfast.agents.servers.default_sockets_and_pid_files import (
 from standfast.agents.servers.listening import ProtocolProbe
 from standfast.agents.servers.server_process import Command, find_main_pid
 from standfast.agents.servers.unit_environment import build_rlimit_at_least, list_login_variables
+from standfast.agents.servers.unit_forwarding import list_guarded_units
 from standfast.linux.programs import try_program
 from standfast.this_machine.mysql_handshake import build_login_packet
 from standfast.wire.paths import quote_file_name
@@ -199,6 +200,7 @@ def build_server_definition(kind: str) -> server_agent.ServerDefinition:
         probe=ProtocolProbe(responses=_GREETINGS, reply=_build_greeting_reply, from_loopback=True),
         recovers=True,
         lock=_locate_pid_file,
+        units=lambda env: list_guarded_units(env, kind),
     )
 
 

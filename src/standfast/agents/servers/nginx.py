@@ -15,6 +15,7 @@ from standfast.agents.contract import (
     OperationError,
     get_instance_name,
     get_start_depth,
+    locate_process_record,
     log_line,
     parameter,
     run,
@@ -22,7 +23,15 @@ from standfast.agents.contract import (
 from standfast.agents.servers import server_agent, systemd
 from standfast.agents.servers.listening import CLOSE_PROBE, ProtocolProbe
 from standfast.agents.servers.nginx_conf import find_passthrough_ports, parse_directives
-from standfast.agents.servers.server_process import Command, find_main_pid, has_main_process_ended
+from standfast.agents.servers.resource_processes import list_resource_pids
+from standfast.agents.servers.server_process import (
+    Command,
+    find_main_pid,
+    has_main_process_ended,
+    record_main_process,
+)
+from standfast.agents.servers.unit_forwarding import list_guarded_units
+from standfast.linux.files import read_file
 
 PACKAGE = "nginx"
 PID_FILE = "/run/nginx.pid"  # the compiled-in default of the distributions
@@ -68,6 +77,21 @@ def _read_recorded_setting(env: Mapping[str, str], name: str) -> str:
     return ""
 
 
+def _locate_pid_file(env: Mapping[str, str]) -> Path:
+    return Path(_read_recorded_setting(env, "pid_file") or PID_FILE)
+
+
+def _follow_binary_upgrade(env: Mapping[str, str]) -> bool:
+    """Record the new master that a package's SIGUSR2 has started as the main process. Return whether there was one."""
+    if locate_process_record(env).exists():
+        with suppress(OSError, ValueError):
+            pid = int(read_file(_locate_pid_file(env)))
+            if pid != find_main_pid(env) and pid in list_resource_pids(env):
+                record_main_process(env, pid)
+                return True
+    return False
+
+
 _run_server_agent = server_agent.build_server_agent(
     server_agent.ServerDefinition(
         type="nginx",
@@ -79,13 +103,18 @@ _run_server_agent = server_agent.build_server_agent(
         reload_signal=signal.SIGHUP,
         check_config=_check_config,
         signals=(signal.SIGQUIT, signal.SIGTERM),
-        lock=lambda env: Path(_read_recorded_setting(env, "pid_file") or PID_FILE),
+        lock=_locate_pid_file,
+        units=lambda env: list_guarded_units(env, "nginx"),
     )
 )
 
 
 def main(operation: str, env: Mapping[str, str], out: TextIO) -> int:
     """Run one operation of the nginx resource and return its exit code; with `unit`, systemd starts and stops it."""
+    if not parameter(env, "unit") and operation not in {"stop", "meta-data"}:
+        _follow_binary_upgrade(env)
+        status = _run_server_agent(operation, env, out)
+        return _run_server_agent(operation, env, out) if status and _follow_binary_upgrade(env) else status
     if not parameter(env, "unit") or operation not in {"start", "stop", "status", "monitor"}:
         return _run_server_agent(operation, env, out)
     if operation == "start" and (status := _run_server_agent("validate-all", env, out)):

@@ -32,6 +32,7 @@ from standfast.agents.servers.unit_environment import (
     read_optional_env_files,
     read_shell_exports,
 )
+from standfast.agents.servers.unit_forwarding import list_guarded_units
 from standfast.linux.files import FILE_BYTES_MAX
 
 PACKAGE = "slapd"
@@ -124,6 +125,7 @@ main = build_server_agent(
         command=_build_command,
         probe=ProtocolProbe(request=_BIND, responses=(b"0",)),
         recovers=True,
+        units=lambda env: list_guarded_units(env, "openldap"),
     )
 )
 

@@ -19,6 +19,7 @@ from standfast.agents.contract import (
     Exit,
     Main,
     NotReadyError,
+    Operation,
     OperationError,
     build_operations,
     get_check_depth,
@@ -33,21 +34,15 @@ from standfast.agents.contract import (
 )
 from standfast.agents.program_stop import FAILED_S
 from standfast.agents.programs import run_program, summarize_failure
-from standfast.agents.servers import server_process
+from standfast.agents.servers import server_process, unit_forwarding
 from standfast.agents.servers.default_sockets_and_pid_files import release_default_paths
 from standfast.agents.servers.listening import ProtocolProbe, is_responding, list_endpoints
 from standfast.agents.servers.reloaded_workers import require_new_workers
 from standfast.agents.servers.resource_processes import resume_processes
-from standfast.agents.servers.unit_reload_forwarding import (
-    disable_reload_forwarding,
-    enable_reload_forwarding,
-    start_forwarder_if_stopped,
-    stop_replaced_units,
-)
 from standfast.linux.distribution import suggest_install
 from standfast.linux.waiting import poll, wait_until
 from standfast.resources.declaration import RELOAD_SERVER
-from standfast.wire.agent_calls import ADDRESSES_VARIABLE
+from standfast.wire.agent_calls import ADDRESSES_VARIABLE, DEADLINE_VARIABLE
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under, quote_file_name
 
 ANSWER_DEPTH = 10  # from this depth on, a status check talks to the server
@@ -75,7 +70,7 @@ class ServerDefinition(Struct, frozen=True, kw_only=True):
     - `lock` is the file that a clean shutdown removes, for a server that runs alone in its data directory.
     - `reload_signal` makes the server reload its configuration and reopen its logs.
     - `check_config` validates the files before a reload, if `command` does not.
-    - `units` are the distribution's units for this configuration, one of which forwards reloads.
+    - `units` are the distribution's units for this configuration, one of which forwards reloads, or else stops and starts.
     - `orphans_s` is the time that workers get to exit after their master has died.
     - `repeats_signal`: the server may cancel its shutdown, so the stop signal is repeated.
     """
@@ -111,8 +106,15 @@ def build_server_agent(application: ServerDefinition) -> Main:
             return False
         return bool(try_briefly(lambda: not lock(env).exists(), PROBE_S_MIN))
 
+    forwarded = "reload" if application.reload_signal else unit_forwarding.UNIT_JOB
+
     def start(env: Mapping[str, str], out: TextIO) -> None:
-        stop_replaced_units(env, application.type)
+        unit_forwarding.await_package_upgrade(env)
+        unit_forwarding.stop_replaced_units(env, application.type)
+        launch(env, out)
+        unit_forwarding.enable_forwarding(env, application.units(env), forwarded)
+
+    def launch(env: Mapping[str, str], out: TextIO) -> None:
         command = application.command(env, out)
         within_s = math.inf
         if not application.recovers:
@@ -125,13 +127,13 @@ def build_server_agent(application: ServerDefinition) -> Main:
             return application.is_ready(env) and is_server_responding(env, limit_s)
 
         server_process.start_server(env, command, out, is_ready, within_s)
-        enable_reload_forwarding(env, application.units(env))
 
     def stop(env: Mapping[str, str], out: TextIO) -> None:
         # Differs from rgmanager: an invalid configuration does not prevent a stop. Legacy files and Red Hat's
         # examples have shutdown_wait="0", which never meant to kill immediately.
         wait_s = read_integer_parameter(env, "shutdown_wait")
         usual_s = math.inf
+        unit_forwarding.cancel_forwarded_jobs(env)
         if server_process.find_main_pid(env) is None:
             may_return = was_stopped_manually(env)
         else:
@@ -154,12 +156,13 @@ def build_server_agent(application: ServerDefinition) -> Main:
             returns_s=RETURN_S if may_return else 0,
             orphans_s=application.orphans_s,
         )
-        disable_reload_forwarding(env)
-        stop_replaced_units(env, application.type)
+        unit_forwarding.disable_forwarding(env)
+        unit_forwarding.stop_replaced_units(env, application.type)
 
     def status(env: Mapping[str, str], _out: TextIO) -> None:
         server_process.check_main_process_running(env, application.type)
-        start_forwarder_if_stopped(env)
+        if not unit_forwarding.is_paused(env):
+            unit_forwarding.start_forwarder_if_stopped(env)
         if get_check_depth(env) < ANSWER_DEPTH:
             return
         for _ in poll(min(REFUSAL_S, time_left_s(env) / 2), REFUSAL_S / 10):
@@ -173,11 +176,41 @@ def build_server_agent(application: ServerDefinition) -> Main:
         if server_process.find_main_pid(env) is None:
             release_default_paths(env)
 
-    operations = build_operations(start, stop, status, validate)
+    operations = build_operations(start, stop, partial(_check_unless_paused, status), validate)
     if application.reload_signal:
-        # "reload" is the name that the forwarding units use.
-        operations[RELOAD_SERVER] = operations["reload"] = partial(_reload, application, is_server_responding)
+        operations[RELOAD_SERVER] = operations[forwarded] = partial(
+            _reload, application, is_server_responding
+        )
+    else:
+        operations[forwarded] = partial(_run_unit_job, application, launch)
     return lambda operation, env, out: perform_operation(application.type, operations, operation, env, out)
+
+
+def _check_unless_paused(status: Operation, env: Mapping[str, str], out: TextIO) -> None:
+    if not unit_forwarding.excuse_pause(env, out):
+        try:
+            status(env, out)
+        except OperationError:
+            if not unit_forwarding.excuse_pause(env, out):  # it may have begun during the check
+                raise
+
+
+def _run_unit_job(
+    application: ServerDefinition, launch: Operation, env: Mapping[str, str], out: TextIO
+) -> None:
+    """Stop the server, or start it again, on behalf of its unit. Only the cluster's own stop kills a server."""
+    if env.get(unit_forwarding.JOB_VARIABLE) == "stop":
+        if unit_forwarding.begin_pause(env) and (pid := server_process.find_main_pid(env)) is not None:
+            resume_processes(env)
+            with suppress(ProcessLookupError):
+                os.kill(pid, application.signals[0])
+            wait_until(lambda: server_process.find_main_pid(env) != pid, math.inf, 0.05)
+    elif unit_forwarding.is_paused(env):
+        deadline = time.monotonic() + (get_operation_timeout_s(env) or time_left_s(env))
+        try:
+            launch({**env, DEADLINE_VARIABLE: str(deadline)}, out)
+        finally:
+            unit_forwarding.end_pause(env)
 
 
 def _reload(

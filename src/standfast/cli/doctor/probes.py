@@ -34,7 +34,7 @@ from standfast.conf.own_node import find_own_node
 from standfast.conf.redact import collect_secrets
 from standfast.conf.syntax.document import Document, Element, walk
 from standfast.linux.programs import run_program
-from standfast.linux.unit_guard import GUARD
+from standfast.linux.unit_guard import GUARD, read_local_config
 from standfast.resources.builtin import DECLARATIONS
 from standfast.resources.drbd_config import LINBIT_AGENT
 from standfast.resources.managed_units import list_managed_units
@@ -132,7 +132,7 @@ def find_autostart_conflicts(element: Element, root: Path = Path("/")) -> Iterat
 
 def _is_guarded(element: Element, root: Path) -> bool:
     """Return whether the daemon keeps systemd from starting the resource's unit."""
-    units = list_managed_units(element.name, dict(element.attributes))
+    units = list_managed_units(element.name, dict(element.attributes), read_local_config)
     return any((root / f"etc/systemd/system/{unit}.d" / GUARD).is_file() for unit in units)
 
 

@@ -27,7 +27,7 @@ from standfast.conf.instances import get_configured_name, get_copy_node, is_copy
 from standfast.conf.model import Cluster, walk_resources
 from standfast.ids import ServiceName
 from standfast.resources.builtin import AUXILIARY_TYPES
-from standfast.resources.managed_units import list_managed_units
+from standfast.resources.managed_units import find_own_unit
 from standfast.services.clones.copy_set import CopySet
 from standfast.services.clones.rolling_change import (
     describe_awaited_copy,
@@ -86,6 +86,7 @@ def _iter_unguarded_starts(state: ClusterState, after: ClusterState) -> Iterator
     """Yield each service that gets a new guest or systemd unit while a node is offline.
 
     That node boots with its old cluster.conf, and so lets libvirt or systemd start what is running elsewhere.
+    The distribution's unit of a built-in server does not count: it lacks the service's disks and addresses.
     """
     old = {node.nodeid for node in state.config.nodes}
     offline = [
@@ -113,12 +114,13 @@ def _iter_unguarded_starts(state: ClusterState, after: ClusterState) -> Iterator
 
 
 def _index_units(config: Cluster) -> dict[ServiceName, set[str]]:
-    """Return the systemd units that each service runs or replaces."""
+    """Return the systemd units that each service runs as resources of their own."""
     return {
         service: {
             unit
             for element in walk_resources(tree.children)
-            for unit in list_managed_units(element.type.lower(), dict(element.attributes))
+            if (kind := element.type.lower()) != "nginx"
+            and (unit := find_own_unit(kind, dict(element.attributes)))
         }
         for service, tree in resolve_definitions(config.rm).items()
     }

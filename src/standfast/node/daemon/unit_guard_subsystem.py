@@ -47,6 +47,7 @@ class UnitGuardSubsystem(Subsystem):
         self._config: ResourceManager | None = None  # what the following two were computed from
         self._guarded: dict[ServiceName, set[str]] = {}
         self._supervised: set[str] = set()
+        self._unmanaged: set[str] = set()  # systemd restarts these as their own files say
         self._released: set[str] = set()  # no longer configured, but their guards may still be installed
         self._running: dict[ServiceName, set[str]] = {}
         self._marked = {mark: unit_guard.list_marked_units(mark) for mark in Mark}
@@ -76,7 +77,7 @@ class UnitGuardSubsystem(Subsystem):
                 self._systemd,
                 set().union(*self._guarded.values()),
                 self._runtime.setup.paths.cluster_conf.absolute(),
-                supervised=self._supervised,
+                supervised=self._supervised - self._unmanaged,
             )
             try:
                 await call_in_thread_with_timeout(install, 2 * START_S_MAX)
@@ -111,6 +112,9 @@ class UnitGuardSubsystem(Subsystem):
                 if in_maintenance or is_service_frozen(participant, service)
                 for unit in units
             }
+            if (unmanaged ^ self._unmanaged) & self._supervised:
+                self._is_outdated.set()
+            self._unmanaged = set(unmanaged)
             if unmanaged and not self._has_booted:
                 self._boot = self._boot or self._runtime.tasks.create_task(self._await_boot())
                 unmanaged &= self._marked[Mark.UNMANAGED]
@@ -144,7 +148,10 @@ class UnitGuardSubsystem(Subsystem):
                 if node.type != "script" and (unit := find_own_unit(node.type, dict(node.parameters))):
                     supervised.add(unit)
                 if get_configured_name(service) not in excluded:
-                    others = set(list_replaced_units(node.type, dict(node.parameters))) - self._wrappers
+                    found = list_replaced_units(
+                        node.type, dict(node.parameters), unit_guard.read_local_config
+                    )
+                    others = set(found) - self._wrappers
                     units.update(others)
                     replaced.update(others)
             if units:

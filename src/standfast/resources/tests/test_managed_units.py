@@ -6,6 +6,11 @@ from standfast.resources.builtin import DECLARATIONS
 from standfast.resources.managed_units import find_own_unit, list_replaced_units
 
 DEBIAN_CONFIG = "/etc/postgresql/15/main/postgresql.conf"
+FILES = {
+    "/etc/redis/limits.conf": "maxmemory 1g\n# dir /srv/old\ndir /var/lib/redis/\n",
+    "/etc/redis/cache.conf": 'port 6380\n DIR "/srv/cache"\n',
+    "/etc/redis/nested.conf": "include /etc/redis/cache.conf\n",
+}
 
 
 def add_defaults(kind: str, given: dict[str, str]) -> dict[str, str]:
@@ -39,6 +44,9 @@ def test_resource_runs_through_its_unit(kind: str, given: dict[str, str], unit: 
         ("openldap", {"slapd_options": "-u openldap -g openldap"}, "slapd"),
         ("redis", {"directory": "/var/lib/redis"}, "redis-server"),
         ("redis", {"redis_options": "--port 6380"}, "redis-server"),
+        ("redis", {"redis_options": "--include '/etc/redis/limits.conf'"}, "redis-server"),
+        ("nfsserver", {}, "nfs-server"),
+        ("nfsserver", {"server": "ganesha"}, "nfs-ganesha"),
         ("samba", {}, "nmbd"),
         ("tomcat", {}, "tomcat10"),
         ("postgres-8", {}, "postgresql"),
@@ -49,7 +57,7 @@ def test_resource_runs_through_its_unit(kind: str, given: dict[str, str], unit: 
     ],
 )
 def test_agent_replaces_the_unit_that_has_the_same_files(kind: str, given: dict[str, str], unit: str) -> None:
-    assert f"{unit}.service" in list_replaced_units(kind, add_defaults(kind, given))
+    assert f"{unit}.service" in list_replaced_units(kind, add_defaults(kind, given), FILES.get)
 
 
 @pytest.mark.parametrize(
@@ -62,6 +70,10 @@ def test_agent_replaces_the_unit_that_has_the_same_files(kind: str, given: dict[
         ("nginx", {"unit": "nginx-shop"}),
         ("redis", {"directory": "/srv/cache"}),
         ("redis", {"redis_options": "--port 6380 --dir /srv/cache"}),
+        ("redis", {"redis_options": "--include /etc/redis/cache.conf"}),
+        ("redis", {"redis_options": "--include /etc/redis/nested.conf"}),
+        ("redis", {"redis_options": "--include /srv/unknown.conf"}),
+        ("nfsexport", {}),
         ("tomcat", {"catalina_base": "/srv/shop"}),
         ("postgres-8", {"config_file": "/srv/db/postgresql.conf"}),
         ("postgres-8", {"postmaster_options": "-D /srv/db"}),
@@ -70,4 +82,4 @@ def test_agent_replaces_the_unit_that_has_the_same_files(kind: str, given: dict[
     ],
 )
 def test_second_instance_leaves_the_unit_of_the_node_alone(kind: str, given: dict[str, str]) -> None:
-    assert list_replaced_units(kind, add_defaults(kind, given)) == ()
+    assert list_replaced_units(kind, add_defaults(kind, given), FILES.get) == ()
