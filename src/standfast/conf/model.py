@@ -16,6 +16,8 @@ from standfast.ids import NodeId, ServiceName
 Arguments = tuple[tuple[str, str], ...]
 """Attributes in document order, as (name, value)."""
 
+POLL_S_DEFAULT = 10  # rm/@status_poll_interval
+
 
 class FenceStep(Struct, frozen=True, kw_only=True, gc=False):
     """One <device> of a method, joined with the <fencedevice> it names.
@@ -163,7 +165,7 @@ class ResourceManager(Struct, frozen=True, kw_only=True, gc=False):
     resources: tuple[ResourceElement, ...] = ()
     resource_defaults: tuple[ResourceElement, ...] = ()
     services: tuple[Service, ...] = ()
-    status_poll_interval_s: int = 10
+    status_poll_interval_s: int = POLL_S_DEFAULT
     status_child_max: int | None = None
     log_level: int = 6
     events: tuple[EventScript, ...] = ()

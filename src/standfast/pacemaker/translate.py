@@ -11,11 +11,10 @@ from msgspec import Struct
 
 from standfast.conf.checks.findings import Level, strip_line_citations
 from standfast.conf.checks.resource_conflicts import find_resource_conflicts
-from standfast.conf.checks.semantic_checks import POLL_S_DEFAULT
 from standfast.conf.fencing.fence_devices import needs_fence_methods
 from standfast.conf.instances import get_configured_name
 from standfast.conf.load import load
-from standfast.conf.model import ResourceManager
+from standfast.conf.model import POLL_S_DEFAULT, ResourceManager
 from standfast.conf.syntax.document import Comment, Document, Element, walk
 from standfast.conf.syntax.write import render_canonical_xml
 from standfast.pacemaker.cib import Cib, PacemakerInputError, Role, Source

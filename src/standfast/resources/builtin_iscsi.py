@@ -39,7 +39,8 @@ EXPORT = AgentDeclaration(
         *_CHAP,
     ),
     # Both depths read the device, which may pause while multipath changes paths. Configurations may name depth 10.
-    actions=declare_actions(60, 60, (0, 10, 60), (10, 60, 60)),
+    # The interval is short because initiators get a lost device's errors until a monitor stops the export.
+    actions=declare_actions(60, 60, (0, 2, 60), (10, 60, 60)),
     maxinstances=1,
     rules={
         "device": require_for_start(PATH),

@@ -155,7 +155,7 @@ CLUSTERFS = AgentDeclaration(
         _OPTIONS,
         _USE_FINDMNT,
     ),
-    actions=declare_actions(900, 30, (0, 60, 10), (10, 300, 30), (20, 600, 30)),
+    actions=declare_actions(900, 30, (0, 60, 10), (10, 30, 30), (20, 30, 30)),
     children=_CHILDREN,
     rules={
         "mountpoint": make_identity_parameter_rule(PATH),

@@ -4,12 +4,16 @@ Each service has its own timer. Unlike in rgmanager, checks do not wait for the 
 daemon would never run them.
 """
 
-from collections.abc import Container
+import math
+from collections.abc import Container, Iterable
 
 from msgspec import Struct, structs
 
+from standfast.conf.model import POLL_S_DEFAULT
 from standfast.resources.order import start_order
 from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
+
+SLOW_CHECK_MS = 1000  # an unscheduled check that takes this long has waited for its resource to return
 
 
 class CheckTimer(Struct, frozen=True, kw_only=True):
@@ -55,7 +59,7 @@ class StatusCheckSchedule(Struct, frozen=True, kw_only=True):
 def create_check_schedule(root: ResourceNode, now_ms: int, *, round_ms: int) -> StatusCheckSchedule:
     """Return the schedule of a service that has just started; each check is first due after its interval.
 
-    `round_ms` is <rm status_poll_interval>, which is the timer resolution and thus the shortest possible interval.
+    `round_ms` is <rm status_poll_interval>; see `choose_round_ms`.
     """
     nodes = start_order(root)
     clocks = tuple(
@@ -73,9 +77,20 @@ def create_check_schedule(root: ResourceNode, now_ms: int, *, round_ms: int) -> 
         for node in nodes
         if node.place.max_failures
     )
+    round_ms = choose_round_ms(round_ms, (clock.interval_ms for clock in clocks))
     return StatusCheckSchedule(
         started_ms=now_ms, round_ms=round_ms, last_round_ms=now_ms, timers=clocks, tolerances=tolerances
     )
+
+
+def choose_round_ms(poll_ms: int, intervals_ms: Iterable[int]) -> int:
+    """Return the resolution of a service's timer, to which the intervals of its checks are rounded up.
+
+    That is status_poll_interval, `poll_ms`. Its default becomes as fine as the shorter intervals need.
+    """
+    if poll_ms != POLL_S_DEFAULT * 1000:
+        return poll_ms
+    return math.gcd(poll_ms, *(interval_ms for interval_ms in intervals_ms if interval_ms < poll_ms))
 
 
 def continue_check_schedule(earlier: StatusCheckSchedule, fresh: StatusCheckSchedule) -> StatusCheckSchedule:
@@ -127,14 +142,17 @@ def compute_ms_since_last_check(
 ) -> int:
     """Return how long the resources that failed in the round begun at `round_ms` had gone unchecked.
 
-    The result is 0 for an unscheduled round, which is triggered by a process exit.
+    An unscheduled round is triggered by the fault itself, such as a process exit. The result is then 0, unless the
+    check has waited, as that of an address does for a lost link.
     """
     # A timer that a deeper check always overrides is never reset, so only the checks that ran count.
     ran = {(check.key, check.depth) for check in find_due_checks(schedule, round_ms) if check.key in keys}
     due = [
         timer.last_ms for timer in schedule.timers if timer.interval_ms and (timer.key, timer.depth) in ran
     ]
-    return now_ms - min(due) if due else 0
+    if due:
+        return now_ms - min(due)
+    return now_ms - round_ms if now_ms - round_ms >= SLOW_CHECK_MS else 0
 
 
 def next_deadline_ms(schedule: StatusCheckSchedule) -> int | None:

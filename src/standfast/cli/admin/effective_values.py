@@ -12,6 +12,7 @@ from standfast.conf.policy_model import OnFail
 from standfast.conf.syntax.document import Document
 from standfast.resources.agent_call import AgentOperation, find_action, get_action_timeout_s
 from standfast.resources.builtin import BUILTIN_AGENTS
+from standfast.resources.checks import choose_round_ms
 from standfast.resources.endpoint import ENDPOINT, parse_endpoint
 from standfast.resources.order import start_order
 from standfast.resources.resource import ResourceNode
@@ -112,7 +113,11 @@ def describe_recovery(document: Document, name: str) -> str:
     return f"restart it in place; after two restarts in a row that do not stay up, move it ({settings})"
 
 
-def _list_times(node: ResourceNode, interval_s_min: int) -> Iterator[tuple[str, str]]:
+def _list_times(node: ResourceNode, poll_s: int) -> Iterator[tuple[str, str]]:
+    intervals_ms = (
+        action.interval_s * 1000 for action in node.actions if action.name == AgentOperation.STATUS
+    )
+    interval_s_min = choose_round_ms(poll_s * 1000, intervals_ms) // 1000
     if node.type == ENDPOINT.type and not (endpoint := parse_endpoint(dict(node.parameters))).error:
         yield "interval", str(endpoint.interval_s)
         if endpoint.recover is not None:

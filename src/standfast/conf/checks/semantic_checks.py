@@ -20,6 +20,7 @@ from standfast.conf.messaging_build import (
     read_number_attribute,
     read_text_attribute,
 )
+from standfast.conf.model import POLL_S_DEFAULT
 from standfast.conf.redact import HIDDEN, find_embedded_secrets, is_mask, is_secret
 from standfast.conf.resource_identity import find_virtual_ip
 from standfast.conf.resource_manager import SERVICE
@@ -40,7 +41,6 @@ _PASSWORD_ADVICE = {
     ("process", "environment"): "; use environment_file=FILE",
     ("netfs", "options"): f"{_EXPOSED_PASSWORD}, such as credentials=FILE for CIFS",
 }
-POLL_S_DEFAULT = 10  # rm/@status_poll_interval
 _PLACE_PREFIX = "__"  # per-occurrence attributes, which no agent declares
 
 
@@ -70,7 +70,7 @@ def check_intervals_and_restart_limits(root: Element, of_rm: Sequence[Element]) 
     """Yield intervals and limits of services that contradict each other."""
     poll_s = read_number_attribute(root.get_section("rm"), "status_poll_interval") or POLL_S_DEFAULT
     for element in of_rm:
-        if element.name == "action":
+        if element.name == "action" and poll_s != POLL_S_DEFAULT:  # the default adapts to shorter intervals
             interval_s = parse_duration_s(element.get("interval") or "")
             if interval_s is not None and 0 < interval_s < poll_s:
                 yield warning(

@@ -46,10 +46,6 @@ def test_file_that_fits_the_machine_has_no_findings() -> None:
             "service s: no node may run it",
         ),
         (
-            '<service name="s"><ip address="10.1.4.150"><action name="status" interval="5"/></ip></service>',
-            'action "status": interval 5 s is shorter than status_poll_interval (10 s)',
-        ),
-        (
             '<service name="s" restart_expire_time="60"/>',
             "service s: restart_expire_time has no effect without max_restarts",
         ),
@@ -154,3 +150,13 @@ def test_address_with_another_netmask_than_the_nodes_network_is_told() -> None:
     assert [said(text) for text in ("10.1.4.150", "10.1.4.150/24", "10.1.4.150/32")] == [[], [], []]
     (line,) = said("10.1.4.150/16")
     assert 'is a /24, so it cannot start here; use address="10.1.4.150"' in line
+
+
+@pytest.mark.parametrize(("setting", "is_reported"), [("", False), ('status_poll_interval="15"', True)])
+def test_short_interval_is_reported_only_if_a_configured_poll_interval_overrides_it(setting, is_reported):
+    service = '<service name="s"><ip address="10.1.4.150"><action name="status" interval="5"/></ip></service>'
+    nodes = '<clusternodes><clusternode name="a" nodeid="1"/></clusternodes>'
+    text = f'<cluster name="c" config_version="1">{nodes}<rm {setting}>{service}</rm></cluster>'
+    lines = load("f", text.encode()).lines
+    assert any("is shorter than status_poll_interval (15 s)" in line for line in lines) == is_reported
+    assert not any("(10 s)" in line for line in lines)

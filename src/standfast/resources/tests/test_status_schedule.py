@@ -11,6 +11,7 @@ from standfast.resources.checks import (
     StatusCheckSchedule,
     apply_failure_tolerance,
     begin_check_round,
+    build_probe_schedule,
     coalesce_deadline_ms,
     compute_ms_since_last_check,
     create_check_schedule,
@@ -66,12 +67,18 @@ def test_seed_service_is_checked_as_its_agents_say() -> None:
     ]
 
 
-def test_interval_shorter_than_the_timer_is_as_long_as_the_timer() -> None:
+def test_short_interval_applies_unless_a_poll_interval_is_configured() -> None:
     root = tree_of(
         '<service name="s"><script name="h" file="/h"><action name="status" interval="3"/></script></service>'
     )
     schedule = create_check_schedule(root, 0, round_ms=POLL_MS)
-    assert [at_ms for at_ms, _ in _rounds(schedule, 30_000)] == [10_000, 20_000, 30_000]
+    assert [at_ms for at_ms, _ in _rounds(schedule, 10_000)] == [3000, 6000, 9000]
+    schedule = create_check_schedule(root, 0, round_ms=15_000)
+    assert [at_ms for at_ms, _ in _rounds(schedule, 30_000)] == [15_000, 30_000]
+
+
+def test_wait_of_an_unscheduled_check_counts_towards_the_outage() -> None:
+    assert compute_ms_since_last_check(build_probe_schedule(tree_of(FS)), {F}, 40_000, 43_000) == 3000
 
 
 def test_late_round_does_not_shift_the_timer() -> None:
