@@ -25,6 +25,7 @@ from standfast.linux.waiting import retry
 from standfast.resources.builtin import BUILTIN_AGENTS, render_metadata
 from standfast.resources.declaration import HANG_S
 from standfast.resources.value_rules import ParameterRole
+from standfast.this_machine.dlm_state import DlmFiles
 from standfast.this_machine.parameter_rules import find_invalid_values
 from standfast.wire.agent_calls import (
     ADDRESS_IN_USE,
@@ -151,12 +152,22 @@ def perform_operation(
         return Exit.UNIMPLEMENTED
     try:
         if (checked := _drop_invalid_parameters(agent, operation, env, out)) is not None:
+            if operation == "start" and agent != "clusterfs":  # which mounts the file system itself
+                _require_cluster_file_systems(checked)
             chosen(checked, out)
             if operation == "start" and agent not in _WITHOUT_START_MONITOR:
                 _await_deep_monitor(agent, operations["status"], checked)
     except OperationError as error:
         return report_failure(env, out, error)
     return Exit.SUCCESS
+
+
+def _require_cluster_file_systems(env: Mapping[str, str]) -> None:
+    """Raise OperationError if a parameter names a path on a GFS2 that is not mounted, and so would be a local path."""
+    if point := DlmFiles(env.get(PREFIX_VARIABLE, "")).find_missing_mount(parameters(env).values()):
+        raise OperationError(
+            Exit.GENERIC, f"{point} is not mounted on this node; see: standfast storage status"
+        )
 
 
 def report_failure(env: Mapping[str, str], out: TextIO, error: OperationError) -> int:

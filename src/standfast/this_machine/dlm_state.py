@@ -1,15 +1,20 @@
 """The runtime files through which the daemon, its storage worker and `service clvmd|gfs2` cooperate."""
 
+import os
+import re
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
 from msgspec import Struct
 
 from standfast.conf.model import Cluster, walk_resources
-from standfast.conf.storage.dlm_model import Dlm
-from standfast.decoding import from_json
+from standfast.conf.storage.dlm_model import Dlm, SharedMount
+from standfast.decoding import UnreadableError, from_json
 from standfast.errors import RefusedError
 from standfast.linux.dlm import DLM_CONTROLD, LVMLOCKD, find_lock_daemon, list_kernel_lockspaces
+from standfast.linux.mount_table import list_mounts
+from standfast.this_machine.own_configuration import read_fstab
 from standfast.wire.paths import paths_under, quote_file_name
 
 CLVMD, GFS2 = "clvmd", "gfs2"  # the layers that an operator can stop on one node
@@ -52,6 +57,14 @@ def build_dlm_plan(cluster: Cluster, *, is_leaving: bool) -> DlmPlan:
     )
 
 
+def list_declared_mounts(settings: Dlm) -> list[SharedMount]:
+    """Return the GFS2 mounts of cluster.conf and /etc/fstab, outer mount points first."""
+    rows = (row for row in read_fstab() if row[2:3] == ["gfs2"])
+    local = (SharedMount(row[0], os.path.normpath(row[1]), "".join(row[3:4])) for row in rows)
+    by_point = {mount.mountpoint: mount for mount in (*local, *settings.mounts)}
+    return [by_point[point] for point in sorted(by_point)]
+
+
 def parse_dlm_plan(data: bytes) -> DlmPlan:
     """Decode a plan. Raises UnreadableError."""
     return from_json(data, DlmPlan, bytes_max=PLAN_BYTES_MAX)
@@ -84,6 +97,19 @@ class DlmFiles:
         with suppress(FileNotFoundError), self.plan.open("rb") as file:
             return parse_dlm_plan(file.read(PLAN_BYTES_MAX + 1))
         return DlmPlan()
+
+    def find_missing_mount(self, texts: Iterable[str]) -> str:
+        """Return a GFS2 mount point that this node should have mounted but has not, if a text names a path on it."""
+        try:
+            dlm = self.read_plan().dlm
+        except OSError, UnreadableError:
+            return ""
+        text = "\n".join(texts)
+        for point in (mount.mountpoint for mount in (list_declared_mounts(dlm) if dlm else ())):
+            is_named = re.search(rf"(?<![\w./]){re.escape(point.rstrip('/'))}(?![\w.-])", text)
+            if is_named and os.path.realpath(point) not in {mount.point for mount in list_mounts()}:
+                return point
+        return ""
 
     def read_error(self) -> str:
         """Return why the worker's last run failed, or ""."""

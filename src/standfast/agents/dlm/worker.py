@@ -26,7 +26,7 @@ from standfast.linux.dlm import DLM_CONTROLD, LVMLOCKD, is_managed
 from standfast.linux.file_replacement import replace_file
 from standfast.linux.programs import FULL_PATH
 from standfast.linux.waiting import wait_until
-from standfast.this_machine.dlm_state import CLVMD, GFS2, DlmFiles, DlmPlan
+from standfast.this_machine.dlm_state import CLVMD, GFS2, DlmFiles, DlmPlan, list_declared_mounts
 from standfast.wire.agent_calls import DEADLINE_VARIABLE
 
 TURN_S_MAX = 150.0  # how long to wait for another worker
@@ -112,7 +112,7 @@ class _Worker:
 
     def _mount_all(self, settings: Dlm) -> None:
         self._files.mounts.mkdir(exist_ok=True)
-        for mount in gfs2.list_declared_mounts(settings):
+        for mount in list_declared_mounts(settings):
             with self.record_error(GFS2):
                 try:
                     disk = find_disk(mount.device, find_mount_at(mount.mountpoint))
@@ -132,7 +132,7 @@ class _Worker:
                     self._files.locate_mount_record(mount.mountpoint).symlink_to(mount.mountpoint)
 
     def _unmount_removed(self, plan: DlmPlan, settings: Dlm) -> None:
-        declared = {mount.mountpoint for mount in gfs2.list_declared_mounts(settings)}
+        declared = {mount.mountpoint for mount in list_declared_mounts(settings)}
         for link in sorted(self._files.mounts.iterdir(), reverse=True) if self._files.mounts.exists() else ():
             if (point := str(link.readlink())) not in declared:
                 if (

@@ -1,6 +1,5 @@
 """Mounts a shared file system. A GFS2 is first checked to belong to this cluster. Source: gfs2(5)."""
 
-import os
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -9,25 +8,16 @@ from typing import TextIO
 from standfast.agents.contract import Exit, OperationError, log_line
 from standfast.agents.storage import mounts
 from standfast.agents.storage.disks import Disk, is_mount_of_disk
-from standfast.conf.storage.dlm_model import Dlm, SharedMount
+from standfast.conf.storage.dlm_model import SharedMount
 from standfast.decoding import collapse_to_line
 from standfast.linux.block_device import DirectDisk, DiskError
 from standfast.linux.dlm import list_kernel_lockspaces, list_missing_requirements
 from standfast.linux.gfs2_disk import read_lock_protocol, read_lock_table
 from standfast.linux.mount_table import Mount, list_mounts
-from standfast.this_machine.own_configuration import read_fstab
 
 LOCK_DLM, LOCK_NOLOCK = "lock_dlm", "lock_nolock"
 _CLUSTER_NAME = Path("/sys/kernel/config/dlm/cluster/cluster_name")  # written by dlm_controld
 _FILE_SYSTEMS = Path("/sys/fs/gfs2")
-
-
-def list_declared_mounts(settings: Dlm) -> list[SharedMount]:
-    """Return the GFS2 mounts of cluster.conf and /etc/fstab, outer mount points first."""
-    rows = (row for row in read_fstab() if row[2:3] == ["gfs2"])
-    local = (SharedMount(row[0], os.path.normpath(row[1]), "".join(row[3:4])) for row in rows)
-    by_point = {mount.mountpoint: mount for mount in (*local, *settings.mounts)}
-    return [by_point[point] for point in sorted(by_point)]
 
 
 def list_dlm_mounts() -> list[Mount]:
