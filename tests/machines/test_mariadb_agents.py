@@ -75,7 +75,6 @@ def open_example(name: str) -> Iterator[OcfCluster]:
                 f"mariadb < {setup}",
                 "wait",
                 f"echo {shlex.quote(settings + SMALL_FILES)} > /etc/mysql/mariadb.conf.d/70-cluster.cnf",
-                f"echo {shlex.quote(read_example('mariadb-check'))} | install /dev/stdin /etc/mysql/check-replica",
                 f"echo {shlex.quote(read_example('mariadb-client'))} | install -m 700 /dev/stdin /etc/mysql/cluster-client",
                 f"echo {shlex.quote(read_example('galera-firewall'))} | nft -f -" if name == "galera" else "",
             )

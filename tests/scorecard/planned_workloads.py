@@ -103,13 +103,11 @@ _MARIADB_FILE = "/etc/mysql/mariadb.conf.d/70-cluster.cnf"
 _MARIADB_PROBE = "mariadb -Ne 'select @@max_connections' | grep -x 77"
 _MARIADB_PARAMETER = Change("sql additional_parameters=--max-connections=77", _MARIADB_PROBE)
 _MARIADB_REPLICA = f"""
-echo {shlex.quote(_read_example("mariadb-check"))} | install /dev/stdin /etc/mysql/check-replica
 echo {shlex.quote(_read_example("mariadb-client"))} | install -m 700 /dev/stdin /etc/mysql/cluster-client
 echo $OTHERS | grep , || echo {shlex.quote(_read_example("mariadb-pair-settings"))} >>{_MARIADB_FILE}
 """
 _REDIS = f"""
 echo {shlex.quote(_read_example("redis-settings"))} >>/etc/redis/redis.conf
-echo {shlex.quote(_read_example("redis-check"))} | install /dev/stdin /usr/local/bin/check-redis
 """
 # The lab's directory, which is the parent of /faults, has the guest's files and an SSH key.
 _HYPERVISOR = """

@@ -96,6 +96,9 @@ BUILTIN_TRAITS = {
 }
 """One row for every built-in agent."""
 
+AGENTS_WITH_REPLICATION_CHECK = frozenset(("ocf.heartbeat.mariadb", "ocf.heartbeat.redis"))
+"""The agents that do not notice stopped replication, and for whose servers Standfast has a check of its own."""
+
 OCF_FILE_SYSTEM = "ocf.heartbeat.filesystem"
 """The OCF agent whose `device` and `fstype` mean the same as those of `fs`."""
 

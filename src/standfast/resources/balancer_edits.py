@@ -60,9 +60,7 @@ def create_balancer(document: Document, service: str, settings: Settings) -> Doc
     address, gateway, interface = (values.pop(key, "") for key in ("address", "gateway", "sync_interface"))
     own = {key: values.pop(key) for key in list(values) if key != "name" and is_service_setting(key)}
     name = service.removeprefix("service:")
-    spec = ResourceSpec(
-        LVS.type, {"name": name, "address": address.partition("/")[0], "recover": "1", **values}
-    )
+    spec = ResourceSpec(LVS.type, {"name": name, "address": address.partition("/")[0], **values})
     document = create_service(document, service, {"recovery": "relocate", **own}, (spec,))
     marks = [element.element.get("fwmark") for element in _list_definitions(document, LVS.type)]
     if marks.count(values.get("fwmark", "-")) > 1:

@@ -90,7 +90,9 @@ _SINCE_PROTOCOL_5 = (
     ),
     Parameter("drained", "Real servers that get no new clients, as ADDRESS[:PORT]", reconfig=True),
     Parameter("fallback", "ADDRESS[:PORT] that gets the clients while no real server can", reconfig=True),
-    declare_boolean_parameter("recover", "Fail once if all real servers become unreachable from this node"),
+    declare_boolean_parameter(
+        "recover", "Fail once if this node loses all real servers (default: with recovery=relocate)"
+    ),
     Parameter(
         "check_url", "URL to request from each real server, such as http://{server}/health", reconfig=True
     ),

@@ -62,6 +62,10 @@ def list_config_features(
     addresses = (endpoint.address for of_service in endpoints.values() for endpoint in of_service)
     if any(address and address.is_implied for address in addresses):
         yield ConfigFeature(SAFE_DEFAULTS_SINCE, "has an endpoint without a host", "name its host first")
+    if any(endpoint.agent for of_service in endpoints.values() for endpoint in of_service):
+        yield ConfigFeature(
+            SAFE_DEFAULTS_SINCE, "has a built-in replication check", "give it a command first"
+        )
     if setting := find_protocol_5_setting(config.rm):
         yield ConfigFeature(BALANCER_SINCE, f"sets {setting} for a load balancer")
     if uses_copy_purposes(config):

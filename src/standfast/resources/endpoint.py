@@ -12,8 +12,8 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.agent_traits import Trait, has_trait
-from standfast.conf.model import ResourceManager, Service, walk_resources
+from standfast.conf.agent_traits import AGENTS_WITH_REPLICATION_CHECK, Trait, has_trait
+from standfast.conf.model import Arguments, ResourceManager, Service, walk_resources
 from standfast.conf.policy_model import Constraint, Relation
 from standfast.conf.syntax.values import read_flag
 from standfast.ids import ServiceName
@@ -23,6 +23,7 @@ from standfast.resources.declaration import (
     declare_boolean_parameter,
     declare_name_parameter,
 )
+from standfast.resources.ocf_agents import list_ocf_resources
 from standfast.resources.value_rules import (
     PATH,
     PORT_MAX,
@@ -42,6 +43,7 @@ OBSERVERS_MAX = 2
 VALUE_CHARS_MAX = 4096
 STARTUP_WAIT_S = 240  # a unit or a process counts as started before it has warmed up
 REPLICATION_WAIT_S = 30  # for a secondary to connect to a new primary
+REPLICATION_INTERVAL_S = 5  # of a built-in replication check, which starts several clients
 LATE_AFTER_S = 10  # without startup_wait, a command that stops waiting after this long reports a failure
 REPLY_TIMEOUT_S = 10  # with the shorter check that confirms it, a hung server is reported within 15 s
 CONNECT_TIMEOUT_S = 2  # the kernel accepts a connection even for a busy server
@@ -87,11 +89,13 @@ class Address(Struct, frozen=True, kw_only=True):
 
 
 class Endpoint(Struct, frozen=True, kw_only=True):
-    """A parsed endpoint. It has an `address`, a `command`, or an `error` that says why it is invalid."""
+    """A parsed endpoint. It has an `address`, a `command`, an `agent`, or an `error` that says why it is invalid."""
 
     name: str
     address: Address | None = None
     command: tuple[str, ...] = ()
+    agent: str = ""  # the type of the OCF resource whose server gets a built-in replication check
+    agent_parameters: Arguments = ()
     error: str = ""
     statuses: tuple[tuple[int, int], ...] = ()  # inclusive ranges
     pattern: str = ""
@@ -113,7 +117,7 @@ class Endpoint(Struct, frozen=True, kw_only=True):
     def target(self) -> str:
         """What is checked, without the parts that may hold secrets: credentials, query and arguments."""
         if (address := self.address) is None:
-            return self.command[0] if self.command else ""
+            return self.command[0] if self.command else self.agent.rpartition(".")[2]
         return f"{address.scheme}://{address.authority}{re.split('[?;]', address.path)[0]}"
 
     @property
@@ -148,8 +152,11 @@ def list_endpoints(rm: ResourceManager) -> dict[ServiceName, tuple[Endpoint, ...
         for element in walk_resources(service.element.children):
             if element.type.lower() == kind:
                 values = dict((*defaults, *shared.get(element.get("ref") or "", element).attributes))
-                if any(name in values for name in _TARGETS):  # otherwise it belongs to a site's own agent
+                # Any other element belongs to a site's own agent.
+                if any(name in values for name in (*_TARGETS, "replication")):
                     endpoint = _bind_to_service(parse_endpoint(values), service)
+                    if not (endpoint.address or endpoint.command or endpoint.error):
+                        endpoint = _bind_to_server(endpoint, service, rm)
                     if endpoint.checks_replication and not (service.clone and service.clone.primaries == 1):
                         error = "replication applies only to a clone with one primary; remove it"
                         endpoint = Endpoint(name=endpoint.name, error=error)
@@ -167,6 +174,15 @@ def _bind_to_service(endpoint: Endpoint, service: Service) -> Endpoint:
         if element.type.lower() == "ip" and (address := element.get("address") or element.get("ref")):
             return endpoint.bind_to_node(address.partition("/")[0].strip().lower())
     return endpoint
+
+
+def _bind_to_server(endpoint: Endpoint, service: Service, rm: ResourceManager) -> Endpoint:
+    """Give a replication check without a target the resource whose server it checks."""
+    for element in list_ocf_resources(service, rm).values():
+        if element.type.lower() in AGENTS_WITH_REPLICATION_CHECK:
+            return replace(endpoint, agent=element.type.lower(), agent_parameters=element.attributes)
+    error = "only the OCF agents for Redis and MariaDB have a built-in replication check; set command"
+    return Endpoint(name=endpoint.name, error=error)
 
 
 def _is_restart_a_remedy(service: Service) -> bool:
@@ -196,6 +212,8 @@ def parse_endpoint(attributes: Mapping[str, str]) -> Endpoint:
     values = {parameter.name: parameter.default or "" for parameter in ENDPOINT.parameters} | given
     address = next((_parse_address(key, given[key]) for key in _FORMS if key in given), None)
     checks_replication = bool(read_flag(values["replication"]))
+    if not (address or values["command"] or "interval" in given):
+        values["interval"] = str(REPLICATION_INTERVAL_S)
     return Endpoint(
         name=values["name"],
         address=address,
@@ -265,7 +283,8 @@ def _check_address(name: str, text: str, _values: Mapping[str, str]) -> str:
 
 
 def _check_single_target(_name: str, _text: str, values: Mapping[str, str]) -> str:
-    if sum(bool(values.get(name)) for name in _TARGETS) == 1:
+    count = sum(bool(values.get(name)) for name in _TARGETS)
+    if count == 1 or (count == 0 and read_flag(values.get("replication", ""))):
         return ""
     return 'an endpoint needs exactly one of url, tcp and command, such as url="http://:80/"'
 
@@ -336,7 +355,7 @@ ENDPOINT = AgentDeclaration(
         ),
         declare_boolean_parameter(
             "replication",
-            "Check on each secondary of a clone that it replicates; a switchover requires it",
+            "Check on each secondary of a clone that it replicates; Redis and MariaDB need no command",
             default="0",
         ),
         declare_boolean_parameter(

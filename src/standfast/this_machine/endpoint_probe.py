@@ -37,6 +37,7 @@ from standfast.this_machine.mysql_handshake import (
     build_login_packet,
     is_mysql_greeting,
 )
+from standfast.this_machine.replication_checks import ReplicationError, check_replication
 from standfast.wire.endpoints import INVALID_CERTIFICATE, CheckOutcome
 
 REPLY_BYTES_MAX = 1024 * 1024
@@ -174,7 +175,8 @@ class EndpointProber[Key]:
         if endpoint.error:
             raise ProbeError(CheckOutcome.UNKNOWN, endpoint.error)
         if (address := endpoint.address) is None:
-            yield from self._call(_run_command, (endpoint,), "the command", endpoint.timeout_s + 2, cache_s=0)
+            run, subject = (_run_command, "the command") if endpoint.command else (_check_server, "the check")
+            yield from self._call(run, (endpoint,), subject, endpoint.timeout_s + 2, cache_s=0)
             return
         hosts, context = [address.host], None
         if not _is_ip_address(address.host):
@@ -426,6 +428,16 @@ def _build_request(address: Address, server_name: str) -> bytes:
 def _require_pattern(pattern: str, reply: bytes, what: str = "the reply") -> None:
     if pattern and not matches_pattern(pattern, reply):
         raise ProbeError(CheckOutcome.FAILED, f"{what} does not contain the pattern", has_replied=True)
+
+
+def _check_server(endpoint: Endpoint) -> None:
+    """Run the built-in replication check of an endpoint's server."""
+    try:
+        check_replication(endpoint.agent, dict(endpoint.agent_parameters))
+    except ReplicationError as error:
+        raise ProbeError(CheckOutcome.FAILED, str(error)) from error
+    except OSError as error:
+        raise _convert_os_error(error, CheckOutcome.UNKNOWN) from error
 
 
 def _run_command(endpoint: Endpoint) -> None:

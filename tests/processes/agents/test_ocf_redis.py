@@ -1,6 +1,5 @@
 """The example of docs/operate/clones.md, with the unmodified `redis` OCF agent and real servers."""
 
-import shlex
 import shutil
 from pathlib import Path
 
@@ -45,14 +44,10 @@ def write_and_replicate(cluster: OcfCluster, key: str, nodes: set[str]) -> str:
 def test_redis_keeps_its_data_through_switchover_node_loss_and_cold_start():
     services, settings = read_example("redis-services"), read_example("redis-settings")
     settings += "repl-diskless-sync-delay 0\n"
-    check = "/etc/redis/check-redis"  # each node has its own /etc
-    with open_ocf_cluster(services.replace("/usr/local/bin/check-redis", check)) as cluster:
+    with open_ocf_cluster(services) as cluster:
         nodes = set(cluster.nodes)
         for node in nodes:
             cluster.run(node, "rm -rf /var/lib/redis/*", f"echo '{settings}' >> /etc/redis/redis.conf")
-            cluster.run(
-                node, f"echo {shlex.quote(read_example('redis-check'))} > {check}", f"chmod +x {check}"
-            )
         cluster.start()
         first = write_and_replicate(cluster, "start", nodes)
 
@@ -104,16 +99,10 @@ def test_redis_keeps_its_data_through_switchover_node_loss_and_cold_start():
 @pytest.mark.parametrize("is_stale", [True, False], ids=["stale copies", "hung primary"])
 def test_failover_waits_for_force_only_if_the_copies_were_stale_before(is_stale):
     settings = read_example("redis-settings") + "repl-diskless-sync-delay 0\n"
-    check = "/etc/redis/check-redis"
-    with open_ocf_cluster(
-        read_example("redis-services").replace("/usr/local/bin/check-redis", check)
-    ) as cluster:
+    with open_ocf_cluster(read_example("redis-services")) as cluster:
         nodes = set(cluster.nodes)
         for node in nodes:
             cluster.run(node, "rm -rf /var/lib/redis/*", f"echo '{settings}' >> /etc/redis/redis.conf")
-            cluster.run(
-                node, f"echo {shlex.quote(read_example('redis-check'))} > {check}", f"chmod +x {check}"
-            )
         cluster.start()
         primary = write_and_replicate(cluster, "start", nodes)
         survivors = nodes - {primary}

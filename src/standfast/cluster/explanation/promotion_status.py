@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from standfast.alerting.problem_builder import build_warning, format_names
 from standfast.cluster.state import ClusterState
+from standfast.conf.agent_traits import AGENTS_WITH_REPLICATION_CHECK
 from standfast.conf.model import Cluster, walk_resources
 from standfast.ids import ServiceName
 from standfast.resources.endpoint import list_endpoints
@@ -20,9 +21,8 @@ _STATE = "no failover is possible"
 _ADVICE = "fix the replication, then check the scores with: standfast node attribute list"
 _UNCHECKED = WarningFields(
     "its agent does not notice stopped replication, so a switchover can lose writes",
-    "add an endpoint with replication=1, as in the manual; see: standfast agent describe endpoint",
+    "add the built-in check with: standfast resource add SERVICE endpoint replication=1",
 )
-_AGENTS_WITHOUT_CHECK = frozenset({"ocf.heartbeat.mariadb", "ocf.heartbeat.redis"})
 
 
 @cache_by_identity
@@ -33,7 +33,8 @@ def list_unchecked_clones(config: Cluster) -> tuple[Problem, ...]:
         for service in config.rm.services
         if service.clone is not None and service.clone.primaries == 1
         if any(
-            resource.type.lower() in _AGENTS_WITHOUT_CHECK for resource in walk_resources((service.element,))
+            resource.type.lower() in AGENTS_WITH_REPLICATION_CHECK
+            for resource in walk_resources((service.element,))
         )
     ]
     endpoints = list_endpoints(config.rm) if clones else {}

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from standfast.conf.agent_traits import AGENTS_WITH_REPLICATION_CHECK
 from standfast.conf.edit import named_edits as named
 from standfast.conf.edit.domain_edits import remove_unused_private_domain, rename_private_domain
 from standfast.conf.edit.element_edits import move_element_to, remove_element
@@ -72,7 +73,19 @@ def create_service(
         edited = add_resource(edited, require_service(edited, name), spec)
     if existing:
         return named.require_no_difference(document, edited, existing.element, "service set, or resource add")
+    if _needs_replication_check(settings, resources):
+        check = ResourceSpec("endpoint", {"name": f"{short}-replica", "replication": "1"})
+        edited = add_resource(edited, require_service(edited, name), check)
     return edited
+
+
+def _needs_replication_check(settings: Settings, resources: Sequence[ResourceSpec]) -> bool:
+    """Return True for a new clone whose agent would let a secondary with stopped replication be promoted."""
+    return (
+        settings.get("primaries") == "1"
+        and any(spec.kind.lower() in AGENTS_WITH_REPLICATION_CHECK for spec in resources)
+        and not any(spec.kind == "endpoint" and "replication" in spec.settings for spec in resources)
+    )
 
 
 def set_service(document: Document, name: str, settings: Settings) -> Document:

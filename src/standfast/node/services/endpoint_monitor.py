@@ -126,7 +126,7 @@ class MonitoredEndpoint:
             result = EndpointResult(probe.outcome, probe.text, delay_ms, since_s=since_s)
             self._result_since_s = now_s
         elif (
-            probe.text != before.text and probe == last and not self.endpoint.command
+            probe.text != before.text and probe == last and self.endpoint.address is not None
         ):  # whose output may vary
             result = replace(before, outcome=probe.outcome, text=probe.text)
         else:

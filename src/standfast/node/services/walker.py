@@ -35,6 +35,7 @@ from standfast.node.services.storage_watch import WATCHED_AGENTS, stop_unless_st
 from standfast.resources import agent_call, ocf_agents
 from standfast.resources.agent import Action
 from standfast.resources.builtin import BUILTIN_AGENTS, DECLARATIONS
+from standfast.resources.default_parameters import add_default_parameters
 from standfast.resources.never_started import StartHistory, has_never_started
 from standfast.resources.resource import ResourceKey, ResourceNode, find_resource, iter_subtree
 from standfast.resources.roles import list_promotable
@@ -622,6 +623,8 @@ class ResourceTreeWalker:
             # After a crash of a durable server, the agent of 0.4.0 would refuse to start it. A stop may kill only
             # a server that cluster.conf declares a cache.
             node = structs.replace(node, parameters=tuple({**dict(node.parameters), "durable": "0"}.items()))
+        if self.has_safe_defaults():
+            node = add_default_parameters(node, context.root)
         surroundings = agent_call.build_agent_environment(
             node,
             call.operation,

@@ -1,0 +1,21 @@
+"""The safe defaults that the daemon passes to an agent, because the agent cannot choose them itself. Pure.
+
+They are added to each call and not to the resource tree, so they never look like a changed definition.
+"""
+
+from msgspec.structs import replace
+
+from standfast.resources.resource import ResourceNode
+
+
+def add_default_parameters(node: ResourceNode, service: ResourceNode) -> ResourceNode:
+    """Return a resource of `service` with the defaults of the parameters that cluster.conf does not set."""
+    defaults = {}
+    if node.type.lower() == "ocf.heartbeat.redis":
+        # Otherwise a cold start can promote a copy that lacks the last primary's writes.
+        defaults["wait_last_known_master"] = "true"
+    if node.type.lower() == "lvs" and service.get("recovery") == "relocate":
+        # Only another node can help a director that reaches no real server.
+        defaults["recover"] = "1"
+    missing = {name: value for name, value in defaults.items() if not node.get(name)}
+    return replace(node, parameters=tuple((dict(node.parameters) | missing).items())) if missing else node
