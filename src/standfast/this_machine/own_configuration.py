@@ -17,6 +17,24 @@ from standfast.wire.paths import paths_under, quote_file_name
 
 TABLE_BYTES_MAX = 4 * 1024 * 1024
 _SYSTEM_MOUNTS = ("/", "/boot", "/dev", "/dev/shm", "/proc", "/run", "/sys", "/usr", "/var")
+# Of ifupdown, systemd-networkd, NetworkManager and network-scripts. netplan generates files below /run.
+_NETWORK_FILES = (
+    "etc/network/interfaces",
+    "etc/network/interfaces.d/*",
+    "etc/sysconfig/network-scripts/ifcfg-*",
+    *(
+        f"{root}/{pattern}"
+        for root in ("etc", "run")
+        for pattern in (
+            "systemd/network/*.network",
+            "systemd/network/*.network.d/*.conf",
+            "NetworkManager/system-connections/*",
+        )
+    ),
+)
+_ADDRESS_SETTING = re.compile(
+    r"""(?im)^[ \t]*+(?:address\d*+|ipaddr\d*+|ipv6addr|(?:post-)?up ip (?:-[46] )?a\w*+ add)[ \t="']++([0-9a-f:.]++)"""
+)
 
 
 class AddressMarker(StrEnum):
@@ -78,6 +96,16 @@ def is_real_server_vip(
         other != assigned and address in ip_interface(f"{other.local}/{other.prefix}").network
         for other in of_interface
     )
+
+
+def find_static_address_file(address: str, prefix: str) -> str:
+    """Return the file of the machine's network configuration that assigns an address, or ""."""
+    for path in (path for pattern in _NETWORK_FILES for path in sorted(Path(prefix or "/").glob(pattern))):
+        for text in _ADDRESS_SETTING.findall(_read_text(path)) if path.is_file() else ():
+            with suppress(ValueError):
+                if ip_address(text) == ip_address(address):
+                    return str(path)
+    return ""
 
 
 def locate_address_marker(marker: AddressMarker, address: str, prefix: str) -> Path:

@@ -74,6 +74,7 @@ class CheckRequest(Struct, frozen=True, kw_only=True):
     running_elsewhere: frozenset[str] = frozenset()  # services of which nothing may run on this node
     is_proposal: bool = False  # the definitions are not active yet, so no monitor has checked them
     runs_validate_all: bool = False  # of agents that are not built in; only on an operator's request
+    pulls_images: bool = False  # the missing images of containers; only in the daemon's background
     service_timeout_s: float = 20.0  # a service whose check takes longer is unknown
     batch_timeout_s: float = 90.0  # services that are not checked by then are unknown
 
@@ -83,6 +84,8 @@ class FindingKind(StrEnum):
 
     INVALID_CONFIG = "invalid-config"  # the server rejects its files, so a reload would fail too
     VALIDATION = "validation"  # from the last requested validate-all, so it may be outdated
+    MISSING_IMAGE = "missing-image"  # a registry may have it, so the daemon pulls it
+    STATIC_ADDRESS = "static-address"  # a new virtual IP that the node's network configuration has
     DUPLICATE = "duplicate"  # the resource runs here although another node owns it; a start would adopt it
     POSSIBLE_DUPLICATE = (
         "possible-duplicate"  # one that must not be stopped; the daemon reports it as DUPLICATE

@@ -106,6 +106,20 @@ def test_address_that_has_become_primary_gets_a_lifetime(link: Cable, tmp_path: 
     assert list_expiring(node) == {VIPS[0]}
 
 
+def test_monitor_makes_a_static_address_that_has_returned_primary_again(link: Cable, tmp_path: Path) -> None:
+    node, addresses = link.node, (VIPS[0], "10.1.4.151")
+    start(node, tmp_path, *addresses)
+    node.ip("route", "add", "198.51.100.0/24", "via", "10.1.4.254")
+    assert node.run("sysctl", "net.ipv4.conf.eth0.promote_secondaries=1").returncode == 0
+    for verb in ("del", "add"):
+        node.ip("address", verb, "10.1.4.201/24", "dev", "eth0")
+    assert f" src {VIPS[0]} " in node.ip("route", "get", "198.51.100.1")
+    for address in addresses:
+        assert node.agent("ip", "status", address=address, **{PREFIX_VARIABLE: str(tmp_path)}).returncode == 0
+    assert " src 10.1.4.201 " in node.ip("route", "get", "198.51.100.1")
+    assert show(node).keys() >= {*addresses}
+
+
 def test_address_that_is_permanent_again_has_all_its_earlier_properties(link: Cable, tmp_path: Path) -> None:
     node, addresses = link.node, (*VIPS, "10.1.4.151", "192.0.2.1", "fd00:9::1")
     start(node, tmp_path, *VIPS, "192.0.2.1/24", "fd00:9::1/64")

@@ -47,6 +47,7 @@ from standfast.agents.network.interfaces import (
 from standfast.agents.network.iproute import (
     add_address,
     has_direct_route,
+    is_route_source,
     list_address_options,
     remove_address,
 )
@@ -349,12 +350,31 @@ def _status(companions: Sequence[AddressCall], env: Mapping[str, str], out: Text
     for _ in poll(min(LINK_LOSS_S, contract.time_left_s(env) / 2), _PAUSE_S):
         healthy = _check_addresses(unsettled)
         if not env.get(SILENT_VARIABLE):
+            for interface, address in healthy:
+                _yield_to_static_address(interface, address, calls[0].root_prefix)
             with open_links() as open_claim:
                 claims = (_try_claim(open_claim, interface, address) for interface, address in healthy)
                 announce([claim for claim in claims if claim], REPEAT_GAPS_MS[:1])
         if not (unsettled := [call for call in unsettled if isinstance(call.error, _LinkLostError)]):
             break
     report_results(calls, out)
+
+
+def _yield_to_static_address(interface: Interface, address: Address, root_prefix: str) -> None:
+    """Add a virtual IP again if it precedes the static address of its subnet, as after that one was replaced.
+
+    The first IPv4 address of a subnet is the source of the node's own connections, which must not move with a service.
+    """
+    if address.version != 4:
+        return
+    prefix = next(found.prefix for found in interface.addresses if found.has(address))
+    subnet = (found for found in interface.addresses if found.prefix == prefix and address in found.subnet)
+    static = next((found for found in subnet if not is_added_address(found.local, root_prefix)), None)
+    earlier = () if static is None else interface.addresses[: interface.addresses.index(static)]
+    # The kernel would delete a route that has the address as its source.
+    if any(found.has(address) for found in earlier) and not is_route_source(address):
+        remove_address(interface, address, prefix)
+        add_address(interface, address, prefix, ())
 
 
 def _check_addresses(calls: Sequence[AddressCall]) -> list[tuple[Interface, Address]]:

@@ -31,6 +31,12 @@ def has_direct_route(interface: str, subnet: IPv6Network) -> bool:
     return any(route.interface == interface and not route.gateway for route in routes)
 
 
+def is_route_source(address: Address) -> bool:
+    """Return whether a route names an IPv4 address as its source, apart from the routes that the kernel has added."""
+    routes = _run_ip("-4", "-oneline", "route", "show", "table", "all", "src", str(address))
+    return any(b" proto kernel " not in route for route in routes.splitlines())
+
+
 def list_address_options(address: Address) -> tuple[str, ...]:
     """Return the options of `ip address add` for a virtual IP."""
     # The neighbours were asked before. With the kernel's own detection, no program could use an IPv6 address for

@@ -22,6 +22,10 @@ _LIBVIRT_SOCKETS = tuple(
     f"{name}-ro.socket" for name in ("libvirtd", "virtqemud", "virtxend", "virtnetworkd")
 )
 _MIB = {"KiB": 1 / 1024, "MiB": 1, "M": 1, "GiB": 1024, "G": 1024}
+# The options of `run` that also determine which image is pulled, and how.
+_PULL_OPTIONS = frozenset(
+    ("--arch", "--authfile", "--cert-dir", "--creds", "--decryption-key", "--os", "--platform", "--variant")
+)
 _QEMU_DEFINITIONS = "/etc/libvirt/qemu"
 
 
@@ -35,7 +39,7 @@ def check_container(check: Inspection) -> None:
     if is_inactive:
         check.report_unknown("the image cannot be checked without starting Docker")
     elif "--rootfs" not in words:
-        _require_image(check, engine, check.get("image"), may_pull=("--pull", "never") not in options)
+        _require_image(check, engine, check.get("image"), options)
     if check.is_running_elsewhere and not is_inactive:
         name, running = (
             check.get("name"),
@@ -74,7 +78,7 @@ def _would_activate_daemon(*sockets: str) -> bool:
     return bool(shutil.which("systemctl")) and "listening" in run_query(words).stdout.split()
 
 
-def _require_image(check: Inspection, engine: str, image: str, *, may_pull: bool) -> None:
+def _require_image(check: Inspection, engine: str, image: str, options: list[tuple[str, str]]) -> None:
     if any(map(check.defer_if_mounted, ("/var/lib/containers/storage", "/var/lib/docker"))):
         return
     done = check.batch.look_up(run_query, (engine, "image", "inspect", "--format", "{{.Id}}", image))
@@ -84,12 +88,23 @@ def _require_image(check: Inspection, engine: str, image: str, *, may_pull: bool
         check.report_fault("Docker is not running", "run: systemctl start docker", check.find_provider())
     elif not re.search("image not known|no such image", done.stderr, re.IGNORECASE):
         check.report_unknown(f'{engine} cannot inspect the image "{image}"')
-    elif may_pull and _has_registry(engine, image):
-        check.report_unknown(f'the image "{image}" is missing, so a start has to pull it')
-    else:
+    elif ("--pull", "never") in options or not _has_registry(engine, image):
         check.report_fault(
             f'the image "{image}" is missing', f"load it with: {engine} load", check.find_provider()
         )
+    elif not check.batch.request.pulls_images:
+        check.report_missing_image(f'the image "{image}" has not been pulled yet')
+    elif run_query((engine, "pull", "--quiet", *_list_pull_options(options), image)).returncode:
+        remedy = f"see why with: {engine} pull {shlex.quote(image)}"
+        check.report_fault(f'the image "{image}" cannot be pulled', remedy, check.find_provider())
+
+
+def _list_pull_options(options: list[tuple[str, str]]) -> list[str]:
+    return [
+        f"{option}={value}"
+        for option, value in options
+        if (option in _PULL_OPTIONS and value) or (option, value) == ("--tls-verify", "false")
+    ]
 
 
 def _has_registry(engine: str, image: str) -> bool:

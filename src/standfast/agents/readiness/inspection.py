@@ -157,6 +157,14 @@ class Inspection:
         """Record that the server rejects its configuration, at a start and at a reload."""
         self._add_finding(Readiness.NOT_READY, cause, remedy, FindingKind.INVALID_CONFIG)
 
+    def report_missing_image(self, cause: str) -> None:
+        """Record that a container's image has yet to be pulled."""
+        self._add_finding(Readiness.UNKNOWN, cause, "", FindingKind.MISSING_IMAGE)
+
+    def report_static_address(self, cause: str) -> None:
+        """Record that a proposed virtual IP is an address of the node itself."""
+        self._add_finding(Readiness.NOT_READY, cause, "choose another address", FindingKind.STATIC_ADDRESS)
+
     def report_duplicate(self, subject: str, stop_command: str) -> None:
         """Record that the resource runs on this node while another node owns its service. The daemon may stop it."""
         cause = f"{subject} was started outside the cluster"

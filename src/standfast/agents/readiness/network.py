@@ -28,7 +28,11 @@ from standfast.conf.syntax.values import parse_zone
 from standfast.linux import process_table
 from standfast.resources.real_servers import parse_servers
 from standfast.resources.value_rules import check_command
-from standfast.this_machine.own_configuration import is_primary_address
+from standfast.this_machine.own_configuration import (
+    find_static_address_file,
+    is_added_address,
+    is_primary_address,
+)
 from standfast.wire.paths import paths_under
 from standfast.wire.readiness import Listener, ServiceToCheck
 
@@ -53,6 +57,14 @@ def check_virtual_ip(check: Inspection) -> None:
     known = check.batch.look_up(interfaces)
     if check.is_running_elsewhere:
         _report_assigned_address(check, known, wanted)
+    root = check.batch.request.prefix
+    if (
+        check.batch.request.is_proposal
+        and find_vip_assignments(known, wanted)
+        and not is_added_address(str(address), root)
+        and (file := find_static_address_file(str(address), root))
+    ):
+        check.report_static_address(f"{address} is a static address in {file}")
     try:
         choose_interface(known, wanted)
     except OperationError as error:

@@ -21,11 +21,14 @@ from standfast.fencing.failover_time import describe_failover_time
 from standfast.ids import NodeId, ServiceName
 from standfast.node.agreed_timers import get_effective_config
 from standfast.node.control.failover_warnings import list_missing_failovers
+from standfast.node.services.address_lifetimes import normalize_address
+from standfast.resources.endpoint import list_endpoints
 from standfast.resources.legacy.reconfig import restrict_reconfig
 from standfast.resources.order import stop_order
 from standfast.resources.resource import Finding, ServiceTrees, describe_missing_resources
 from standfast.resources.stop_rule_text import describe_stop_timeouts
 from standfast.services.state.on_fail import is_fenced_on_failed_stop
+from standfast.wire.accepted_loss import Loss
 from standfast.wire.control.check_trial import CheckResult
 from standfast.wire.control.config_plan import Plan, ServicePlan
 from standfast.wire.gfs2_journals import list_journal_warnings
@@ -103,6 +106,7 @@ def plan_config_update(
         services=services,
         overtaken=overtaken,
         checks=checks,
+        losses=(*plan.losses, *_iter_orphaned_endpoints(state.config, cluster)),
     )
 
 
@@ -113,6 +117,22 @@ def list_missing_journals(state: ClusterState | None, new: Cluster) -> list[str]
     return list_journal_warnings(
         (item for member in state.members for item in member.storage), len(new.nodes)
     )
+
+
+def _iter_orphaned_endpoints(old: Cluster, new: Cluster) -> Iterator[Loss]:
+    """Yield a loss for each endpoint that still names a virtual IP which the change removes. It could never answer."""
+    removed = _collect_virtual_ips(old) - _collect_virtual_ips(new)
+    for service, endpoints in list_endpoints(new.rm).items() if removed else ():
+        for endpoint in endpoints:
+            if endpoint.address is not None and endpoint.address.host in removed:
+                text = f"would count as down, because its endpoint {endpoint.name} still checks {endpoint.address.host}"
+                yield Loss(service, f"{service.removeprefix('service:')} {text}")
+
+
+def _collect_virtual_ips(cluster: Cluster) -> set[str]:
+    elements = walk_resources(service.element for service in cluster.rm.services)
+    addresses = (ip.get("address") or ip.get("ref") or "" for ip in elements if ip.type.lower() == "ip")
+    return {normalize_address(address) for address in addresses}
 
 
 def _describe_overlap_risks(old: Cluster, new: Cluster) -> list[str]:

@@ -19,6 +19,7 @@ from standfast.node.services.readiness_inputs import ServiceNeeds
 from standfast.resources.pointer import ACCESS_PARAMETERS
 from standfast.services.scheduler.placement import make_constraints
 from standfast.services.state.restart_needed import resolve_definitions
+from standfast.wire.accepted_loss import Loss
 from standfast.wire.control.check_trial import CheckResult, ProposedCheck
 from standfast.wire.control.config_plan import Plan, ServicePlan, StartObstacle
 from standfast.wire.control.protocol import Answer, Failure
@@ -29,7 +30,7 @@ from standfast.wire.control.readiness import (
     ReadinessQuestion,
 )
 from standfast.wire.protocol_versions import CHECK_TRIAL_SINCE, READINESS_SINCE
-from standfast.wire.readiness import Readiness, ServiceResult
+from standfast.wire.readiness import FindingKind, Readiness, ServiceResult
 
 PROPOSED_SERVICES_MAX = 100  # in one plan, running services first; no more could be checked in its time
 
@@ -132,7 +133,13 @@ class ReadinessHandler:
             StartObstacle(*key, cause, key in targets, key in rejected, key in fatal)
             for key, cause in sorted((causes | rejected).items())
         )
-        return replace(plan, obstacles=tuple(obstacles))
+        losses = (
+            Loss(name, f"{node} would lose its own address: {finding.cause}")
+            for (name, node), result in sorted(results.items())
+            for finding in result.findings
+            if finding.kind == FindingKind.STATIC_ADDRESS
+        )
+        return replace(plan, obstacles=tuple(obstacles), losses=(*plan.losses, *losses))
 
     def _build_questions(
         self, state: ClusterState, new: Cluster, names: list[ServiceName]

@@ -143,3 +143,17 @@ def test_removal_of_a_scheduled_job_is_no_outage_unless_a_member_has_an_older_re
     before = '<service name="one"><cron name="j" schedule="@daily" command="/j" path="/p"/></service>'
     (step,) = plan_change(before, '<service name="one"/>', owner_protocol=protocol)
     assert (step.stops, step.outage_ms != 0) == (("cron:j",), is_outage)
+
+
+@pytest.mark.parametrize(("host", "losses"), [("10.0.0.1", 1), ("10.0.0.2", 0), ("", 0), ("192.0.2.1", 0)])
+def test_endpoint_that_keeps_the_old_address_is_a_predicted_loss(host, losses):
+    story = ClusterStory()
+    for command in ("nodes 1 2", "service service:one has=10.0.0.1", "begin"):
+        story.narrator(command)
+    state = story.world.machines[NodeId(1)].daemon.session.state
+    service = f'<service name="one"><ip address="10.0.0.2"/><endpoint name="page" tcp="{host}:80"/></service>'
+    document = f"{TWINS.splitlines()[0]}{service}</rm></cluster>"
+    new = replace(state.config, config_version=2, rm=load("f", document.encode()).cluster.rm)
+    plan = plan_config_update(state, document, new, forest_of, nodeid=NodeId(1), on_corosync=False)
+    expected = "one would count as down, because its endpoint page still checks 10.0.0.1"
+    assert [loss.text for loss in plan.losses] == [expected] * losses

@@ -21,6 +21,7 @@ from standfast.node.agents.executor import AgentExecutor
 from standfast.node.agents.forkserver import ForkServer
 from standfast.node.attributes.check_run import CheckExecutor
 from standfast.node.daemon.exit_reason import ExitReason
+from standfast.node.daemon.health.image_pulls import ImagePuller
 from standfast.node.daemon.health.readiness_process import CheckerRunner
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.service_subsystem import ServiceSubsystem
@@ -105,6 +106,7 @@ class ReadinessSubsystem(Subsystem):
         self._services = services
         self._checker = CheckerRunner(server, build_helper_environment(runtime.setup))
         self._check_executor = CheckExecutor(executor, build_helper_environment(runtime.setup))
+        self._images = ImagePuller(self._checker, runtime.tasks, self._check_again)
         self._changed = asyncio.Event()
         self._seen: ClusterState | None = None
         self._was_in_maintenance = False
@@ -291,6 +293,7 @@ class ReadinessSubsystem(Subsystem):
         ):
             result = results.get(name) or ServiceResult(name=name, findings=(_NO_RESULT,))
             result = add_findings(result, needs.load_failures.get(name, ()))
+            result = self._images.handle_result(request, inputs[name].service, result)
             self._unsearched.pop(name, None)
             if inputs[name].is_running_elsewhere and not request.prefix:  # else the nodes share one machine
                 self._unsearched[name] = result
