@@ -81,7 +81,7 @@ def _median_ms(shell: str, folder: Path) -> float:
             times = []
             for _ in range(RUNS):
                 _type(screen, "\x15echo rea''dy\n", b"ready")  # ^U empties the line
-                _type(screen, "standfast move -m Z d", b"Z")
+                _type(screen, "standfast service move -m Z d", b"Z")
                 while select.select([screen], [], [], 0.05)[0]:  # until it waits for a key
                     os.read(screen, 65536)
                 began = time.perf_counter()

@@ -145,8 +145,8 @@ def main() -> None:
             note("planning, one of 3 nodes lost", count, partial(plan, few, is_new=False))
             note("planning, one of 16 nodes lost", count, partial(plan, many, is_new=False))
             note("first placement on 16 nodes", count, partial(plan, many, is_new=True))
-            note("standfast config check", count, partial(run_command, "check", str(path)))
-            note("standfast forecast, 3 nodes", count, partial(run_command, "place", str(path)))
+            note("standfast config check", count, partial(run_command, "config", "check", str(path)))
+            note("standfast forecast, 3 nodes", count, partial(run_command, "forecast", "--file", str(path)))
     PICTURE.write_text(draw(found), encoding="utf-8")
     print(f"wrote {PICTURE}")
 

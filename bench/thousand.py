@@ -136,7 +136,7 @@ def play(lab: Lab) -> dict[str, float]:
     wait_until_all_run(lab, (first, drained))
     drained_s = now_s()
     print(f"a node is lost: all run again after {drained_s - lost_s:.0f} s", flush=True)
-    lab.node(first).run(["standfast", "drain", drained], check=True, timeout_s=WAIT_S)
+    lab.node(first).run(["standfast", "node", "standby", drained, "--yes"], check=True, timeout_s=WAIT_S)
     wait_until_all_run(lab, (first,))
     print(f"another is drained: all run again after {now_s() - drained_s:.0f} s", flush=True)
     watch(lab, first)

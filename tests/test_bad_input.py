@@ -1,4 +1,4 @@
-"""What is wrong with services and resources of a cluster.conf, as a user hears of it: from `standfast check`,
+"""What is wrong with services and resources of a cluster.conf, as a user hears of it: from `standfast config check`,
 `ccs_config_validate` and `rg_test`. Nothing of it is a traceback, and what is only left out leaves the rest in place.
 """
 
@@ -99,7 +99,7 @@ def written(folder: Path, rm: str) -> str:
 
 def checked(file: str) -> tuple[int, str]:
     out = io.StringIO()
-    return dispatch_command("standfast check", [file], out, out), out.getvalue()
+    return dispatch_command("standfast config check", [file], out, out), out.getvalue()
 
 
 def validated(file: str) -> tuple[int, str]:

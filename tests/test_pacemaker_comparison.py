@@ -1,4 +1,4 @@
-"""`standfast import pacemaker --compare` with the real crm_simulate, on configurations made with the real pcs."""
+"""`standfast cluster import pacemaker --compare` with the real crm_simulate, on configurations made with the real pcs."""
 
 import json
 import os
@@ -70,7 +70,14 @@ def start_cluster(cib: Path) -> None:
 def run_import(
     *arguments: str | Path, environ: dict[str, str] | None = None
 ) -> subprocess.CompletedProcess[str]:
-    command = [Path(sys.executable).with_name("standfast"), "import", "pacemaker", "--compare", *arguments]
+    command = [
+        Path(sys.executable).with_name("standfast"),
+        "cluster",
+        "import",
+        "pacemaker",
+        "--compare",
+        *arguments,
+    ]
     return subprocess.run(
         command, env=environ or build_environment(), capture_output=True, text=True, check=False
     )

@@ -54,7 +54,7 @@ def test_firewalld_reads_the_ports_that_an_ordinary_cluster_needs(tmp_path: Path
     conf = tmp_path / "cluster.conf"
     conf.write_text(CONF.format(services=""))
     out = StringIO()
-    assert dispatch_command("standfast ports", (str(conf),), out, out) == 0
+    assert dispatch_command("standfast cluster ports", (str(conf),), out, out) == 0
     needed = {line.split()[0] for line in out.getvalue().splitlines()[1:] if "RHEL 6" not in line}
     read = subprocess.run(
         ("/usr/bin/python3", "-c", READER, FILES), capture_output=True, check=True, text=True

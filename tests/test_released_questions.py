@@ -25,7 +25,7 @@ QUESTIONS = {
     "cli/rhcs/fence_ack_manual.py": 1,
     "cli/services/ban.py": 1,
     "cli/services/confirm_stopped.py": 1,
-    "cli/services/drain.py": 1,
+    "cli/services/standby.py": 1,
     "cli/services/node_maintenance.py": 1,
     "cli/services/operation_runner.py": 1,
     "cli/services/replica.py": 1,
@@ -33,7 +33,7 @@ QUESTIONS = {
     "cli/storage/quorum_disk.py": 1,
     "cli/storage/running_cluster.py": 2,
     "cli/support/support.py": 1,
-    "node/startstop/down.py": 1,
+    "node/startstop/stop_command.py": 1,
     "operations/cluster/live_change.py": 1,
 }
 

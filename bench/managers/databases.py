@@ -31,7 +31,7 @@ SHARED_BUFFERS = "256MB"  # room for the dirty pages of one part
 
 
 class StandfastDatabase:
-    """What `standfast adopt postgresql` sets up, with corosync, and with power fencing or `requires=quorum`."""
+    """What `standfast service adopt postgresql` sets up, with corosync, and with power fencing or `requires=quorum`."""
 
     name = "Standfast"
     port = 5432
@@ -91,7 +91,7 @@ class StandfastDatabase:
 
     def switch_over(self, primary: str, target: str) -> None:
         """Request a switchover."""
-        must(self._lab.node(primary), ("standfast", "move", "postgresql", target))
+        must(self._lab.node(primary), ("standfast", "service", "move", "postgresql", target))
 
     def name_process(self, command_line: str) -> str:
         """Return the part of this system that a process belongs to, or ""."""

@@ -74,17 +74,17 @@ class Standfast:
         return None if found is None else datetime.fromisoformat(found[1]).timestamp()
 
     def plan(self, site: Site, nodes: int, services: int, *, is_new: bool) -> Command:
-        """`standfast place`."""
+        """`standfast forecast --file`."""
         names = [f"vapp{number}" for number in range(1, nodes + 1)]
         idle = [f"idle{number}" for number in range(services)]
         path = site.folder / "plan.conf"
         path.write_text(configuration(names, "/run/power.sock", service="", more=_elements(idle)))
         running = ",".join(f"{name}={names[number % nodes]}" for number, name in enumerate(idle))
         lost = () if is_new else (f"--online={','.join(names[:-1])}", f"--running={running}")
-        return ("standfast", "place", str(path), *lost)
+        return ("standfast", "forecast", "--file", str(path), *lost)
 
     def plan_constrained(self, site: Site, scene: Scene) -> Command:
-        """`standfast place`."""
+        """`standfast forecast --file`."""
         text = configuration(NODES, "/run/power.sock", service="", more="".join(_render_scene(scene)))
         for node in NODES:
             content = f'<attribute name="site" value="{SITES[node]}"/><capacity cpu="{scene.cpus}"/>'
@@ -96,7 +96,8 @@ class Standfast:
         running += (f"primary:{clone}={NODES[-1]}" for clone in scene.promotable)
         return (
             "standfast",
-            "place",
+            "forecast",
+            "--file",
             str(path),
             f"--online={','.join(NODES[:-1])}",
             f"--running={','.join(running)}",

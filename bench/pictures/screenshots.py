@@ -70,7 +70,7 @@ def create_services(site: Site) -> None:
     site.run("vapp1", "standfast", "config", "apply", str(file), "--auto-version", "--yes", "--wait")
     create_servers(site.lab)
     options = ("--replicas", "vapp2,vapp3", "--address", "10.1.4.170", "--yes")
-    site.run("vapp1", "standfast", "adopt", "postgresql", *options)
+    site.run("vapp1", "standfast", "service", "adopt", "postgresql", *options)
     for service, node in (("web", "vapp2"), ("mail", "vapp3")):
         if site.list_owners()[service] != node:
             site.run("vapp1", "standfast", "service", "move", service, node, "--yes", "--wait")

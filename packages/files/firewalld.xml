@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="utf-8"?>
-<!-- Default ports. "standfast ports FILE" lists the ports of a specific cluster.conf. -->
+<!-- Default ports. "standfast cluster ports FILE" lists the ports of a specific cluster.conf. -->
 <service>
   <short>Standfast</short>
   <description>Standfast cluster node: corosync, daemon-to-daemon traffic and the management agent.</description>

@@ -19,7 +19,7 @@ if [ "$(readlink /usr/local/bin/standfastd)" = /opt/standfast/bin/standfastd ]; 
 elif [ -d /run/systemd/system ]; then
   # Services keep running, and the new daemon adopts them.
   if systemctl --quiet is-active standfastd.service; then
-    standfast daemon restart || echo 'standfast: see "standfast status", then: standfast daemon restart' >&2
+    standfast node restart-daemon || echo 'standfast: see "standfast status", then: standfast node restart-daemon' >&2
     for unit in cman rgmanager; do # the previous release may have lacked these units
       if [ ! -e "/run/standfast/$unit.stopped" ] && systemctl --quiet is-active standfastd.service; then
         systemctl start "$unit.service" 2>/dev/null || true

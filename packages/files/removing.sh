@@ -1,5 +1,5 @@
 # Runs before removal, but not on upgrade: relocates this node's services and leaves the cluster.
-if [ -S /run/standfast/control.sock ] && ! /usr/lib/standfast/bin/standfast down; then
+if [ -S /run/standfast/control.sock ] && ! /usr/lib/standfast/bin/standfast node stop --no-check; then
   echo 'standfast: this node cannot leave its cluster, so nothing was removed.' >&2
   exit 1
 fi

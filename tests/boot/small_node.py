@@ -38,7 +38,7 @@ busybox mount -t devpts pts /dev/pts
 exec </dev/ttyS0 >/dev/ttyS0 2>&1
 hostname -F /etc/hostname
 ip link set lo up
-standfast up --no-wait
+standfast node start --no-wait
 sh /usr/local/lib/standfast/tell_stages.sh &
 while :; do sh </dev/ttyS1 >/dev/ttyS1 2>&1; done
 """

@@ -220,11 +220,11 @@ class StandIn:
                 await say(Acknowledged())
 
     def _take_effect(self, call: RunCommand) -> None:
-        word = call.arguments[1]
-        if word in {"apply", "reconfigure"}:
+        command = " ".join(call.arguments[1:3])
+        if command == "config apply":
             self.files = replace(self.files, cluster_conf=call.stdin)
-        if word in {"up", "down", "apply", "reconfigure"} and self.files.cluster_conf:
-            self._report_cluster(is_running=word in {"up", "apply"})
+        if command in {"node start", "node stop", "config apply"} and self.files.cluster_conf:
+            self._report_cluster(is_running=command != "node stop" and "--full-stop" not in call.arguments)
 
     def _report_cluster(self, *, is_running: bool) -> None:
         cluster = load_cluster("cluster.conf", self.files.cluster_conf.encode())

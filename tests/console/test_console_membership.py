@@ -69,8 +69,8 @@ def test_cluster_is_made_of_free_nodes(admin: Browser, nodes: StandIns) -> None:
     assert ('<cluster name="alpha" config_version="1">' in conf, "two_node" in conf) == (True, False)
     assert len({node.files for node in found}) == 1
     assert [command.arguments for command in found[2].commands] == [
-        ("standfast", "check", "-"),
-        ("standfast", "up", "--no-wait"),
+        ("standfast", "config", "check", "-"),
+        ("standfast", "node", "start", "--no-wait"),
     ]
     assert admin.get("/api/newcomers").json == []
     admin.call("/api/clusters/alpha/forget")
@@ -101,10 +101,10 @@ def test_node_that_cannot_write_leaves_nothing_on_the_others(admin: Browser, nod
 
 def test_failed_start_is_rolled_back(admin: Browser, nodes: StandIns) -> None:
     good, bad = nodes.add("f1", None), nodes.add("f2", None)
-    bad.outputs["standfast up"] = ("corosync did not start\n", 1)
+    bad.outputs["standfast node start"] = ("corosync did not start\n", 1)
     task = ended(admin, admin.call("/api/create", name="phi", nodes=[typed(good), typed(bad)]).json["id"])
     assert (task["state"], task["cluster"]) == ("failed", "")
-    assert task["text"] == 'f2: "standfast up" failed: corosync did not start'
+    assert task["text"] == 'f2: "standfast node start" failed: corosync did not start'
     assert (good.files.cluster_conf, bad.files.cluster_conf, good.report.status) == ("", "", None)
 
 
@@ -117,7 +117,7 @@ def test_node_joins_and_leaves(admin: Browser, nodes: StandIns) -> None:
     assert (task["state"], '"stops"' in task["text"], third.files.cluster_conf) == ("failed", True, "")
     task = ended(admin, admin.call("/api/clusters/delta/nodes", **typed(third), stops=True).json["id"])
     assert task["state"] == "done", task
-    (stop,) = (one for node in (first, second) for one in node.commands if one.arguments[1] == "reconfigure")
+    (stop,) = (one for node in (first, second) for one in node.commands if "--full-stop" in one.arguments)
     assert (third.files.cluster_conf, "two_node" in stop.stdin) == (stop.stdin, False)
     assert third.files.key == first.files.key != ""
 
@@ -134,7 +134,7 @@ def test_node_joins_and_leaves(admin: Browser, nodes: StandIns) -> None:
     task = ended(admin, admin.call("/api/clusters/delta/nodes/d3/remove").json["id"])
     assert task["state"] == "done", task
     assert (third.files.cluster_conf, third.is_paired) == ("", False)
-    (update,) = (one for node in (first, second) for one in node.commands if one.arguments[1] == "apply")
+    (update,) = (one for node in (first, second) for one in node.commands if "apply" in one.arguments)
     assert ('name="d3"' in update.stdin, "two_node" in update.stdin) == (False, False)
 
 
@@ -144,7 +144,7 @@ def test_work_goes_on_after_a_restart_of_the_console(tmp_path: Path) -> None:
         admin = signed_in(data, lines)
     with stand_ins(tmp_path, data / "client.pem") as nodes:
         node = nodes.add("e1", None)
-        node.holds = "standfast up"
+        node.holds = "standfast node start"
         with running_console(data) as lines:
             admin = signed_in(data, lines)
             task = admin.call("/api/create", name="eta", nodes=[typed(node)]).json["id"]
@@ -154,7 +154,7 @@ def test_work_goes_on_after_a_restart_of_the_console(tmp_path: Path) -> None:
         node.holds = ""
         with running_console(data) as lines:
             assert ended(signed_in(data, lines), task)["state"] == "done"
-        assert [command.arguments[1] for command in node.commands] == ["check", "up", "check", "up"]
+        assert [command.arguments[2] for command in node.commands] == ["check", "start", "check", "start"]
 
 
 def test_pages_say_where_the_whole_cluster_has_to_stop(admin: Browser, nodes: StandIns) -> None:

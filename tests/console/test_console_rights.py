@@ -29,7 +29,7 @@ LAST = ("/logout", "/forget")  # after these, the rest would have another answer
 COMMANDS = {
     Right.VIEW: ("clustat",),
     Right.CONFIG: ("standfast", "config", "rollback", "--yes", "1"),
-    Right.NODE_CMD: ("standfast", "drain", "vapp1"),
+    Right.NODE_CMD: ("standfast", "node", "standby", "vapp1"),
     Right.SERVICE_CMD: ("clusvcadm", "-R", "web"),
 }
 

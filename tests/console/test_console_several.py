@@ -74,12 +74,12 @@ def join_anew(nodes: StandIns, *names: str) -> None:
 
 def test_nodes_with_an_older_ricci_are_rebooted_directly_in_order(admin: Browser, nodes: StandIns) -> None:
     for node in nodes.nodes.values():
-        node.refuses = "standfast rollout"
+        node.refuses = "standfast cluster rollout"
     task = begin(admin, "reboot", "vapp2", "vapp3")
-    eventually(lambda: "standfast reboot" in asked(nodes, "vapp2"))
-    assert "standfast reboot" not in asked(nodes, "vapp3")
+    eventually(lambda: "standfast node reboot" in asked(nodes, "vapp2"))
+    assert "standfast node reboot" not in asked(nodes, "vapp3")
     join_anew(nodes, "vapp2")
-    eventually(lambda: "standfast reboot" in asked(nodes, "vapp3"))
+    eventually(lambda: "standfast node reboot" in asked(nodes, "vapp3"))
     join_anew(nodes, "vapp2", "vapp3")
     found = ended(admin, task)
     assert found["state"] == "done", found
@@ -94,7 +94,7 @@ def test_stopped_rollout_fails_the_task_at_its_node(admin: Browser, nodes: Stand
     order = {"id": "1", "nodes": NAMES, "limit_s": 60, "settle_s": 1}
     for node in nodes.nodes.values():
         node.refuses = ""
-        node.outputs["standfast rollout --json"] = (
+        node.outputs["standfast cluster rollout --json"] = (
             json.dumps({"order": order, "finished": 1, "stopped": "timeout"}),
             0,
         )
@@ -105,12 +105,12 @@ def test_stopped_rollout_fails_the_task_at_its_node(admin: Browser, nodes: Stand
 
 def test_failure_leaves_the_others_as_they_are(admin: Browser, nodes: StandIns) -> None:
     for node in nodes.nodes.values():  # whichever is asked
-        node.outputs["standfast drain vapp1"] = ("one\nservice stays", 1)
+        node.outputs["standfast node standby vapp1"] = ("one\nservice stays", 1)
     task = begin(admin, "drain", "vapp1", "vapp2")
     found = ended(admin, task)
     assert (found["state"], found["text"]) == ("failed", "not completed: vapp1; skipped: vapp2")
     assert "vapp1: one\nvapp1: service stays\n" in admin.get(f"/tasks/{task}").text
-    assert not any("standfast drain vapp2" in asked(nodes, name) for name in NAMES)
+    assert not any("standfast node standby vapp2" in asked(nodes, name) for name in NAMES)
 
 
 def test_failure_of_one_service_does_not_stop_the_others(admin: Browser, nodes: StandIns) -> None:

@@ -81,7 +81,7 @@ def test_file_that_cannot_be_used_is_refused_with_its_findings(admin: Browser) -
 def test_viewer_cannot_test_a_guessed_password_with_a_plan(admin: Browser) -> None:
     viewer, text = admin.another(), admin.get("/api/clusters/rig/config").json["text"]
     viewer.bearer = admin.call("/api/tokens", name="v", grants={"clusters": {"rig": ["view"]}}).json["secret"]
-    for words in (["plan"], ["config", "plan"], ["apply", "-n"]):
+    for words in (["config", "plan"], ["config", "apply", "-n"]):
         answer = viewer.call("/api/clusters/rig/run", arguments=["standfast", *words, "-"], stdin=text)
         assert answer.status == 403
 
@@ -111,7 +111,7 @@ def test_plan_warns_of_a_program_that_the_nodes_lack(admin: Browser) -> None:
 
 def test_service_is_moved_by_the_cluster_and_the_ledger_knows_who_asked(admin: Browser, cluster: Rig) -> None:
     target = cluster.other(cluster.owner("web")).name
-    task = admin.call("/api/clusters/rig/run", arguments=["standfast", "move", "web", target]).json
+    task = admin.call("/api/clusters/rig/run", arguments=["standfast", "service", "move", "web", target]).json
     ended(admin, task["id"])
     assert cluster.owner("web").name == target
 
@@ -251,7 +251,7 @@ def test_dry_run_changes_nothing(admin: Browser, cluster: Rig, command: str) -> 
 
 
 def test_output_of_a_task_needs_the_permission_of_its_command(admin: Browser, kim: Browser) -> None:
-    command = ["standfast", "history", "--output", "web"]
+    command = ["standfast", "report", "--events", "--output", "web"]
     task = admin.call("/api/clusters/rig/run", arguments=command).json["id"]
     assert "No agent of" in ended(admin, task)
     with kim.events(f"/api/tasks/{task}/events") as events:

@@ -30,12 +30,12 @@ def test_stale_copy_is_promoted_only_by_force(tmp_path):
         (stale,) = eventually(lambda: index_checked_secondaries(cluster.nodes[0].status()).get("service:db"))
         (node,) = (one for one in cluster.nodes if one.name != stale)
         constraint = f"constraint add db require {stale} --yes"
-        for command in ("node stop", "leave", constraint):
+        for command in ("node stop", constraint):
             assert "to proceed anyway, add --force" in run(node, command, 1)
         run(node, f"{constraint} --force -n")
         (draft := tmp_path / "cluster.conf").write_text(node.conf.read_text())
         run(node, f"{constraint} --file {draft}")
-        assert "may lose writes" in json.dumps(run(node, f"plan --json {draft}", 1)["losses"])
+        assert "may lose writes" in json.dumps(run(node, f"config plan --json {draft}", 1)["losses"])
         assert "may lose writes" in run(node, f"config apply --yes {draft}", 1)
         with agent(node) as port, running_console(tmp_path / "data") as lines:
             admin = signed_in(tmp_path / "data", lines)
@@ -87,7 +87,7 @@ def test_every_way_to_force_a_promotion_takes_effect(tmp_path):
 
         stale = find_secondary()
         (primary,) = (one for one in cluster.nodes if one.name != stale)
-        run(primary, "down --services-only")
+        run(primary, "node stop --services-only --no-check")
         with agent(node) as port, running_console(tmp_path / "data") as lines:
             admin = signed_in(tmp_path / "data", lines)
             admin.call("/api/clusters", address=f"127.0.0.1:{port}", code=new_code(node))

@@ -24,7 +24,6 @@ from tests.processes.ricci.test_ricci_agent import agent, new_code
 from tests.support.waiting import eventually
 
 from standfast.command_line.remote_table import REMOTE_FORMS
-from standfast.command_line.table import get_canonical_name
 from standfast.ledger.line_fields import get_requester_fields
 from standfast.operations.ledger_files import read_ledger
 from standfast.operations.services.selection import SETTLED
@@ -38,8 +37,8 @@ FAILING_STOP = "standfast service restart db"
 POWER_OUTAGE = "power-outage"  # while this file exists, the fence device fails
 REPAIR = "standfast service repair db"
 CONFIRMATION = "standfast fence confirm vapp2 --yes"
-LEAVE = "standfast leave --yes"
-FULL_STOP = "standfast reconfigure - --yes"
+LEAVE = "standfast node stop --yes"
+FULL_STOP = "standfast config apply --full-stop - --yes"
 STEPS = (
     "standfast service disable web db",
     "standfast service enable web db --node vapp1",
@@ -50,20 +49,18 @@ STEPS = (
     "standfast service ban web vapp2 --yes",
     "standfast service clear web",
     "standfast service cleanup web",
-    "standfast drain vapp2",
-    "standfast undrain vapp2",
     "standfast node standby vapp2 --yes",
     "standfast node unstandby vapp2 --yes",
     "standfast node maintenance on vapp1",
     "standfast node maintenance off vapp1",
-    "standfast attribute set site a",
-    "standfast attribute delete site",
-    "standfast maintenance on --yes",
-    "standfast maintenance off --yes",
+    "standfast node attribute set site a",
+    "standfast node attribute delete site",
+    "standfast cluster maintenance on --yes",
+    "standfast cluster maintenance off --yes",
     "standfast fence check",
     "standfast config set fence_daemon.post_fail_delay=1 --yes",
     "standfast config rollback 1 --yes",
-    "standfast apply - --auto-version --yes",
+    "standfast config apply - --auto-version --yes",
     "standfast service create old autostart=0 --resource process name=a 'command=/bin/sleep 61'",
     "standfast service set old max_restarts=2",
     "standfast service rename old new",
@@ -121,13 +118,15 @@ _QUERY = "it changes nothing, and needs its permission for what it reveals or ru
 _DISKS = "it needs a shared block device or the kernel's lock manager"
 _DATA = "it needs PostgreSQL, DRBD or an installed OCF agent with replication"
 EXCUSED = {
-    **dict.fromkeys(("reboot", "rollout", "fence drill", "cluster test"), _REBOOT),
-    **dict.fromkeys(("history", "plan", "fence why", "fence test", "config get", "storage check"), _QUERY),
+    **dict.fromkeys(("node reboot", "cluster rollout", "fence drill", "cluster test"), _REBOOT),
+    **dict.fromkeys(
+        ("report --events", "config plan", "fence check --file", "config get", "storage check"), _QUERY
+    ),
     "storage quorum-disk list": _QUERY,
     "service check": _QUERY,
     "service logs": _QUERY,
     "service create-nfs": _DISKS,
-    "support": _QUERY,
+    "report --bundle": _QUERY,
     **dict.fromkeys(
         ("fence watchdog enable", "fence watchdog disable"), "it needs three nodes with watchdogs"
     ),
@@ -150,9 +149,9 @@ EXCUSED_PROGRAMS = {"fence_ack_manual": "the step `standfast fence confirm` runs
 
 
 def test_every_remote_change_is_a_step_or_is_excused():
-    changing = {get_canonical_name(name) for name, form in REMOTE_FORMS if form.right is not Right.VIEW}
-    excused = {get_canonical_name(f"standfast {name}") for name in EXCUSED} | set(EXCUSED_PROGRAMS)
-    covered = {get_canonical_name(" ".join(step.split()[:count])) for step in STEPS for count in range(1, 5)}
+    changing = {name for name, form in REMOTE_FORMS if form.right is not Right.VIEW}
+    excused = {f"standfast {name}" for name in EXCUSED} | set(EXCUSED_PROGRAMS)
+    covered = {" ".join(step.split()[:count]) for step in STEPS for count in range(1, 5)}
     assert changing - covered == excused
 
 

@@ -1,4 +1,4 @@
-"""Two machines on which servers that Debian's packages have set up are taken in as `standfast adopt` says, word for word.
+"""Two machines whose servers, set up by Debian's packages, are adopted exactly as `standfast service adopt` says.
 
 The machines have disks that both reach. A machine that dies here has still written what it held in memory for them.
 """
@@ -188,15 +188,17 @@ def adopted_shop(folder: Path) -> Iterator[Shop]:
         before = fingerprint(shop.first)
         for server in SERVERS:
             told = shop.first.must(
-                "standfast", "adopt", server.word, "--address", address_of(server), "--json"
+                "standfast", "service", "adopt", server.word, "--address", address_of(server), "--json"
             )
             shop.found[server.word] = json.loads(told)
             shop.second.write(f"/root/{server.word}.json", told)
         shop.changed = "\n".join(set(before.splitlines()) ^ set(fingerprint(shop.first).splitlines()))
         for word in ("postgresql", "samba", "ledger"):
-            shop.lacked[word] = shop.second.run("standfast", "adopt", "--check", f"/root/{word}.json")
+            shop.lacked[word] = shop.second.run(
+                "standfast", "service", "adopt", "--check", f"/root/{word}.json"
+            )
         for word in ("postgresql.service", "nothing", "redis"):
-            shop.lacked[f"asked {word}"] = shop.first.run("standfast", "adopt", word)
+            shop.lacked[f"asked {word}"] = shop.first.run("standfast", "service", "adopt", word)
         take_in(shop)
         services = "".join(found["service"] for found in shop.found.values())
         services = services.replace('<systemd name="ledger"', f'{JOB}<systemd name="ledger"')
@@ -205,9 +207,9 @@ def adopted_shop(folder: Path) -> Iterator[Shop]:
         )
         for server in SERVERS:
             shop.lacked[f"after {server.word}"] = shop.second.run(
-                "standfast", "adopt", "--check", f"/root/{server.word}.json"
+                "standfast", "service", "adopt", "--check", f"/root/{server.word}.json"
             )
         tables = {machine.name: machine.seen("/proc") for machine in machines}
         shop.watch = stack.enter_context(ServerWatch(tables, {server.process for server in SERVERS}))
-        shop.first.must("standfast", "apply", "--yes", "/root/new.conf", timeout_s=WAIT_S)
+        shop.first.must("standfast", "config", "apply", "--yes", "/root/new.conf", timeout_s=WAIT_S)
         yield shop

@@ -205,8 +205,8 @@ class Rig:
     def reconfigure(
         self, machine: Machine, conf: str, *, check: bool = True
     ) -> subprocess.CompletedProcess[str]:
-        """Stop everything for a file by standfast reconfigure."""
-        asked = ("standfast", "reconfigure", "--yes", self._proposed(machine, conf))
+        """Stop everything for a file by standfast config apply --full-stop."""
+        asked = ("standfast", "config", "apply", "--full-stop", "--yes", self._proposed(machine, conf))
         return _checked(machine.run(*asked), check=check)
 
     def _proposed(self, machine: Machine, conf: str) -> str:

@@ -17,8 +17,8 @@ from standfast.lab import isolation
 from standfast.lab.cluster import Lab, LabOptions
 
 RUN_S_MAX = 90.0  # longest run of one command
-UP = ("standfast", "up", "--wait-quorum", "30")
-DOWN = ("standfast", "down")
+UP = ("standfast", "node", "start", "--wait-quorum", "30")
+DOWN = ("standfast", "node", "stop")
 
 SCRIPT = """#!/bin/sh
 # A service: a process that sleeps. Its stop takes a moment, so that it can be watched.

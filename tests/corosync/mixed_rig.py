@@ -75,7 +75,7 @@ class MixedRig:
         self.releases.prepare_source(release)
         eventually(lambda: self._has_loaded_its_agents(on), what=f"the agents' server of {on}")
         self.put(on, release)
-        self.typed(on, "standfast daemon restart")
+        self.typed(on, "standfast node restart-daemon")
         self.all_take_part()
 
     def install_all(self, releases: Sequence[int]) -> None:

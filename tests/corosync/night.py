@@ -165,8 +165,8 @@ def _wait_for_all(rig: Rig) -> None:
 
 
 def _drain(rig: Rig, name: str) -> None:
-    _ask(rig, name, "standfast", "drain", name)
-    _ask(rig, name, "standfast", "undrain", name)
+    _ask(rig, name, "standfast", "node", "standby", name, "--yes")
+    _ask(rig, name, "standfast", "node", "unstandby", name, "--yes")
 
 
 def _fail_to_stop(rig: Rig) -> None:

@@ -127,7 +127,7 @@ def test_address_outlasts_a_restart_whose_start_is_slow(lab: FailureLab) -> None
     with expect_no_interruption(lab) as holder:
         starts, began_s = count_starts(holder), time.monotonic()
         holder.must("touch", "/run/slow-start")
-        holder.run("standfast", "daemon", "restart", timeout_s=120)
+        holder.run("standfast", "node", "restart-daemon", timeout_s=120)
         holder.must("rm", "/run/slow-start")
         await_new_daemon(holder, starts)
         assert time.monotonic() - began_s > LIFETIME_S_MIN
@@ -158,7 +158,7 @@ def test_address_outlasts_a_downgrade_and_an_upgrade(lab: FailureLab, releases: 
     def replace_package(node: BootedMachine, release: int) -> None:
         """Do what packages/files/installed.sh does after the files have been replaced."""
         link = f"ln -sfn {releases.prepare_source(release)} {INSTALLED}"
-        lab.run_script(node, f"{link}; systemctl daemon-reload; standfast daemon restart")
+        lab.run_script(node, f"{link}; systemctl daemon-reload; standfast node restart-daemon")
 
     with expect_no_interruption(lab) as holder:
         (standby,) = (node for node in lab.nodes if node is not holder)

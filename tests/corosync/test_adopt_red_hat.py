@@ -1,4 +1,4 @@
-"""`standfast adopt` finds servers by Red Hat's names: Debian's programs, in units and folders as that family has them."""
+"""`standfast service adopt` finds Debian's servers in the units and directories that Red Hat uses."""
 
 import json
 from collections.abc import Iterator
@@ -65,7 +65,7 @@ def _machine() -> Iterator[BootedMachine]:
 
 
 def adopted(machine: BootedMachine, word: str) -> Any:
-    return json.loads(machine.must("standfast", "adopt", word, "--json"))
+    return json.loads(machine.must("standfast", "service", "adopt", word, "--json"))
 
 
 @pytest.mark.parametrize(
@@ -113,5 +113,5 @@ def test_unit_is_kept_where_selinux_is_enforcing(
     machine: BootedMachine, enforce: int, option: str, element: str
 ) -> None:
     pretend = f"mount -t tmpfs none /sys/fs; mkdir /sys/fs/selinux; echo {enforce} >/sys/fs/selinux/enforce"
-    words = ("unshare", "--mount", "sh", "-ec", f"{pretend}; standfast adopt redis {option}")
+    words = ("unshare", "--mount", "sh", "-ec", f"{pretend}; standfast service adopt redis {option}")
     assert element in machine.must(*words)

@@ -1,4 +1,4 @@
-"""Servers that `standfast adopt` has taken in lose nothing, whatever happens to them while their clients write."""
+"""Servers that `standfast service adopt` has taken in lose nothing, whatever happens to them while their clients write."""
 
 import json
 import re
@@ -87,7 +87,7 @@ def test_other_node_is_ready_when_all_is_done(shop: Shop, server: Server) -> Non
 
 
 def test_check_has_nothing_against_the_services(shop: Shop) -> None:
-    before = json.loads(shop.first.run("standfast", "check", "--json").stdout)
+    before = json.loads(shop.first.run("standfast", "config", "check", "--json").stdout)
     assert [finding for finding in before if finding["line"] >= CONF.count("\n") - 1] == []
 
 
@@ -142,7 +142,10 @@ def test_server_that_ran_twice_would_be_seen(shop: Shop) -> None:
 
 
 def test_server_of_the_cluster_is_not_adopted_again(shop: Shop) -> None:
-    assert "the cluster already runs nginx.service" in shop.first.run("standfast", "adopt", "nginx").stderr
+    assert (
+        "the cluster already runs nginx.service"
+        in shop.first.run("standfast", "service", "adopt", "nginx").stderr
+    )
 
 
 @contextmanager
@@ -246,7 +249,7 @@ def test_disk_of_another_service_is_not_offered_for_a_copy(shop: Shop) -> None:
         "sleep",
         "infinity",
     )
-    ended = shop.second.run("standfast", "adopt", "other", "--name", "redis")
+    ended = shop.second.run("standfast", "service", "adopt", "other", "--name", "redis")
     assert (ended.returncode, 'the label "redis" is already in use' in ended.stderr) == (2, True)
 
 

@@ -160,9 +160,9 @@ def test_stop_of_corosync_lets_the_services_go_first(node: BootedMachine) -> Non
 
 
 def test_up_and_down_ask_systemd(node: BootedMachine) -> None:
-    assert node.must("standfast", "down").endswith("this node is down\n[  OK  ]\n")
+    assert node.must("standfast", "node", "stop").endswith("this node is down\n[  OK  ]\n")
     assert [node.unit(unit, "ActiveState") for unit in ("standfastd", "corosync")] == ["inactive"] * 2
-    assert "vapp1 is up\n[  OK  ]\nNext: " in node.must("standfast", "up")
+    assert "vapp1 is up\n[  OK  ]\nNext: " in node.must("standfast", "node", "start")
     assert [node.unit(unit, "ActiveState") for unit in ("standfastd", "corosync")] == ["active"] * 2
     assert (
         node.run("systemctl", "is-system-running").stdout == "running\n"

@@ -2,6 +2,7 @@
 
 import pytest
 from tests.corosync.by_hand import TOKEN_MS, rig_by_hand
+from tests.support.leaving import LEAVE
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
@@ -61,7 +62,7 @@ def test_node_token_and_votes_are_taken_live_and_a_node_is_removed_again() -> No
 
         refused = rig.update(trio[0], rig.conf(3, version=6), check=False)
         assert "node vapp4 is a member; stop it first" in refused.stderr
-        fourth.must("standfast", "leave")
+        fourth.must(*LEAVE)
         fourth.stop_corosync()
         rig.wait_members(trio)
         rig.update(trio[0], rig.conf(3, version=7))
@@ -98,12 +99,12 @@ def test_link_and_token_are_changed_with_one_command_each() -> None:
         one, two = pair = rig.start(rig.conf(2), 2)
         for number, machine in enumerate(pair, 1):
             machine.must("sh", "-c", f"ip address add 10.77.0.{number}/24 dev eth0")
-        one.must("standfast", "link", "add", "vapp1=10.77.0.1", "vapp2=10.77.0.2")
+        one.must("standfast", "cluster", "link", "add", "vapp1=10.77.0.1", "vapp2=10.77.0.2")
         two.must("standfast", "config", "set", f"token={2 * TOKEN_MS}")
         for machine in pair:
             machine.wait_value("nodelist.node.1.ring1_addr", "10.77.0.2")
             machine.wait_value(TOKEN, str(2 * TOKEN_MS))
-        two.must("standfast", "link", "remove", "1")
+        two.must("standfast", "cluster", "link", "remove", "1")
         one.wait_value("nodelist.node.1.ring1_addr", "")
         rig.wait_members(pair)
 
@@ -142,7 +143,7 @@ def test_node_that_was_away_follows_when_it_is_back() -> None:
     with rig_by_hand(4) as rig:
         trio = rig.start(rig.conf(3), 3)
         away = trio[2]
-        away.must("standfast", "leave")
+        away.must(*LEAVE)
         rig.wait_members(trio[:2])
         done = rig.update(trio[0], rig.conf(4, version=2), check=False)
         assert "version 2 needs 3 votes, and the members have 2; start vapp3 first" in done.stderr

@@ -158,7 +158,7 @@ def check_rollback(vapp1: BootedMachine, vapp2: BootedMachine, vapp3: BootedMach
     assert "Rolling back" in interrupt(vapp1, SETUP, "Installing", signal.SIGINT)
     assert_unconfigured(vapp1, vapp2, vapp3)
     vapp3.must("systemctl", "mask", "--now", "corosync")
-    assert 'vapp3: "standfast up" failed' in run_refused(vapp1, SETUP)
+    assert 'vapp3: "standfast node start" failed' in run_refused(vapp1, SETUP)
     assert_unconfigured(vapp1, vapp2, vapp3)
     vapp3.must("systemctl", "unmask", "corosync")
 
@@ -169,11 +169,11 @@ def check_setup(vapp1: BootedMachine, vapp2: BootedMachine, vapp3: BootedMachine
     vapp2.must(
         "sh",
         "-ec",
-        f"install -D /root/shop.conf {CONF_PATH}; standfast keygen; rm /root/.ssh/authorized_keys",
+        f"install -D /root/shop.conf {CONF_PATH}; standfast cluster keygen; rm /root/.ssh/authorized_keys",
     )
     key = vapp2.seen("/etc/cluster/authkey").read_bytes()
     vapp3.must("systemctl", "stop", "ssh")
-    code = run_json(vapp3, "pair")["code"]
+    code = run_json(vapp3, "node pair")["code"]
     eventually(lambda: ":11111" in vapp3.must("ss", "-ltn"), what="the agent listens")
     change_once(vapp1, f"{SETUP} --pair vapp3={code}")
     for machine in (vapp1, vapp2, vapp3):
@@ -219,7 +219,7 @@ def check_incomplete_stop(vapp1: BootedMachine, *others: BootedMachine) -> None:
 
 
 def check_full_stop(vapp1: BootedMachine, *others: BootedMachine) -> None:
-    vapp1.must("standfast", "move", "app", "vapp2")
+    vapp1.must("standfast", "service", "move", "app", "vapp2")
     assert "--yes" in run_refused(vapp1, "node standby vapp2")
     change_once(vapp1, "node standby vapp2 --yes")
     assert len(set(run_json(vapp1, "wait")["running"].values())) == 2
@@ -252,12 +252,12 @@ def check_restore(vapp1: BootedMachine, *others: BootedMachine) -> None:
 
 def check_fourth_node(vapp1: BootedMachine, vapp4: BootedMachine) -> None:
     vapp4.must("systemctl", "mask", "--now", "corosync")
-    assert 'vapp4: "standfast up" failed' in run_refused(vapp1, "node add vapp4 --fence person")
+    assert 'vapp4: "standfast node start" failed' in run_refused(vapp1, "node add vapp4 --fence person")
     assert "vapp4" not in vapp1.must("cat", CONF_PATH)
     assert_unconfigured(vapp4)
     vapp4.must("systemctl", "unmask", "corosync")
     change_once(vapp1, "node add vapp4 --fence person")
-    vapp1.must("standfast", "move", "app", "vapp4")
+    vapp1.must("standfast", "service", "move", "app", "vapp4")
     assert take_actions(vapp4) == ["start app"]
 
     assert "interrupts service:app" in run_refused(vapp1, "node remove vapp4")
@@ -270,25 +270,25 @@ def check_replacement(vapp1: BootedMachine, vapp4: BootedMachine) -> None:
     """An empty machine takes the place of a node that has a promotion score."""
     vapp1.must("ccs_tool", "addnode", "vapp4", "-n", "4", "-f", "person")
     for name in ("master-db", "rack"):
-        vapp1.must("standfast", "attribute", "set", name, "9", "--node", "vapp4")
+        vapp1.must("standfast", "node", "attribute", "set", name, "9", "--node", "vapp4")
     assert "master-db" not in str(
         run_json(vapp1, "node replace vapp4 --keep-attributes --dry-run")["changes"]
     )
     run_json(vapp1, "node replace vapp4")
-    attributes = vapp4.must("standfast", "attribute", "list")
+    attributes = vapp4.must("standfast", "node", "attribute", "list")
     assert ("master-db" in attributes, "rack" in attributes) == (False, True)
 
 
 def check_restore_without_a_node(vapp1: BootedMachine, vapp4: BootedMachine) -> None:
     """The backup is from before vapp4 was added."""
     run_json(vapp1, "cluster stop --yes")
-    vapp4.must("standfast", "up", "--no-wait", "--engine", "corosync")
+    vapp4.must("standfast", "node", "start", "--no-wait", "--engine", "corosync")
     assert "vapp4: it is not in the backup" in run_refused(vapp1, "cluster restore /root/shop.tar.gz --yes")
-    vapp4.must("standfast", "down")
+    vapp4.must("standfast", "node", "stop")
     change_once(vapp1, "cluster restore /root/shop.tar.gz --yes")
     assert_unconfigured(vapp4)
     run_json(vapp1, "cluster start --wait")
-    assert "rack" not in vapp1.must("standfast", "attribute", "list")
+    assert "rack" not in vapp1.must("standfast", "node", "attribute", "list")
 
 
 def check_destruction(vapp1: BootedMachine, vapp2: BootedMachine, vapp3: BootedMachine) -> None:

@@ -67,7 +67,7 @@ def make_cluster(page: Chromium, machines: list[BootedMachine]) -> None:
     page.press("Create a cluster")
     page.type_in({"name": "shop"})
     for number, machine in enumerate(machines):
-        code = json.loads(machine.must("standfast", "pair", "--json"))["code"]
+        code = json.loads(machine.must("standfast", "node", "pair", "--json"))["code"]
         page.type_in({f"address{number}": machine.address, f"code{number}": code})
     page.press("Create")
     finish(page)

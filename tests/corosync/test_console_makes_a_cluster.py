@@ -134,7 +134,7 @@ def check_creation(first: BootedMachine, second: BootedMachine) -> None:
 
     second.must("systemctl", "mask", "--now", "corosync")
     state, text = run_task(first, "/api/create", name="fresh", nodes=nodes)
-    assert (state, 'vapp2: "standfast up" failed' in text) == ("failed", True), text
+    assert (state, 'vapp2: "standfast node start" failed' in text) == ("failed", True), text
     assert_unconfigured(first)
     assert_unconfigured(second)
     second.must("systemctl", "unmask", "corosync")

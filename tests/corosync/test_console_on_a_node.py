@@ -200,7 +200,7 @@ def check_node_failure(machines: list[BootedMachine], page: Chromium, url: str, 
         lambda: "also a receiver of shop" in page.run("fetch('/alerts').then((answer) => answer.text())"),
         what="the page has the cluster's webhook",
     )
-    run_json(first, "move vip vapp2 --wait --yes")
+    run_json(first, "service move vip vapp2 --wait --yes")
     second.close()
 
     def list_received(path: str) -> list[dict[str, Any]]:

@@ -56,7 +56,7 @@ def test_daemon_restart_quorum_device_fencing_and_start_need_no_dns() -> None:
         server.must("systemctl", "kill", "--signal", "STOP", "dns")
         two.must("rm", "/var/lib/standfast/addresses.json")  # as after an upgrade from an earlier release
         for node in (two, one):
-            node.must("standfast", "daemon", "restart")
+            node.must("standfast", "node", "restart-daemon")
         one.must("systemctl", "restart", "corosync-qdevice")
         eventually(
             lambda: "Connected" in one.run("corosync-qdevice-tool", "-s").stdout,
@@ -69,7 +69,9 @@ def test_daemon_restart_quorum_device_fencing_and_start_need_no_dns() -> None:
         one.must("ccs_tool", "update", "/run/new.conf")
 
         two.close()
-        eventually(lambda: "agent fence_redfish" in one.must("standfast", "history"), what="the fencing")
+        eventually(
+            lambda: "agent fence_redfish" in one.must("standfast", "report", "--events"), what="the fencing"
+        )
         assert server.must("cat", "/srv/power") == "Off"
         assert "fence.last-known-address" in one.journal()
         assert one.must("cat", "/etc/hosts") == "127.0.0.1 localhost\n"
@@ -79,7 +81,7 @@ def test_daemon_restart_quorum_device_fencing_and_start_need_no_dns() -> None:
 
         server.write("/srv/zone", ZONE.replace("vapp2", "other"))
         server.must("sh", "-c", "systemctl kill --signal CONT dns; systemctl restart dns")
-        one.must("standfast", "down")
-        started = one.run("standfast", "up")
+        one.must("standfast", "node", "stop")
+        started = one.run("standfast", "node", "start")
         assert "using its last known address 10.77.0.2" in started.stdout + started.stderr
         eventually(lambda: has_votes(one, 2), what="quorum")

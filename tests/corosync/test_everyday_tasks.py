@@ -171,21 +171,21 @@ def create_web_service(site: Site) -> None:
 
     site.perform(13, "service ban web vapp2 --yes --wait")
     assert site.fetch_page() != "vapp2"
-    assert "banned" in site.vapp1.run("standfast", "move", "web", "vapp2").stderr
+    assert "banned" in site.vapp1.run("standfast", "service", "move", "web", "vapp2").stderr
     site.perform(13, "service clear web --yes --wait")
-    site.run("move web vapp2")
+    site.run("service move web vapp2")
     assert site.fetch_page() == "vapp2"
 
 
 def constrain_services(site: Site) -> None:
     site.run("service create db --resource script file=/opt/db")
     site.run("service create app --resource script file=/opt/app --wait")
-    site.run("move db vapp2")
+    site.run("service move db vapp2")
     site.perform(12, "constraint add db separate web --yes --wait")
     assert site.find_nodes("db") in ([site.vapp1], [site.vapp3])
     assert site.fetch_page() == "vapp2"
 
-    site.run("move app vapp2")
+    site.run("service move app vapp2")
     site.perform(11, "constraint add app after db --yes")
     site.perform(11, "constraint add app colocate db --yes --wait")
     assert site.find_nodes("app") == site.find_nodes("db") != []
@@ -206,7 +206,7 @@ def stop_and_restore_cluster(site: Site) -> None:
     site.perform(19, "service delete app --yes --wait")
     assert not site.find_nodes("app")
     assert "/opt/app" not in site.read_conf()
-    site.run("move web vapp2")
+    site.run("service move web vapp2")
 
 
 def control_service(site: Site) -> None:
@@ -273,9 +273,9 @@ def fence_node_in_standby(site: Site) -> None:
         what="vapp3 has rejoined",
         within_s=COMMAND_S_MAX,
     )
-    assert site.vapp1.run("standfast", "move", "db", "vapp3").returncode
+    assert site.vapp1.run("standfast", "service", "move", "db", "vapp3").returncode
     site.perform(14, "node unstandby vapp3 --yes")
-    site.run("move db vapp3")
+    site.run("service move db vapp3")
     assert site.find_nodes("db") == [site.vapp3]
 
 
@@ -285,7 +285,7 @@ def replace_dead_node(site: Site) -> None:
     site.vapp3.erase_disk()
     install_machine(site.vapp3, site.package)
     prepare_node(site.vapp3)
-    eventually(lambda: json.loads(site.run("fence why vapp3 --json"))["now"], what="vapp3 awaits fencing")
+    eventually(lambda: json.loads(site.run("why --node vapp3 --json"))["now"], what="vapp3 awaits fencing")
     assert not site.find_nodes("db")
     assert "has not been fenced" in run_refused(site.vapp1, "node replace vapp3")
     site.perform(4, "fence confirm vapp3 --yes")
@@ -305,7 +305,7 @@ def make_live_changes(site: Site) -> None:
         site.perform(25, "cluster quorum device add vapp4")
         eventually(lambda: site.count_votes() == 3, what="the quorum device votes")
         assert "client certificate verified" in site.client.must("corosync-qnetd-tool", "-lv")
-        site.run("quorum device remove --yes")
+        site.run("cluster quorum device remove --yes")
         assert "2Node" in site.vapp2.must("corosync-quorumtool", "-s")
 
         site.perform(22, "node add vapp3 --fence bmc ip=10.77.0.13")

@@ -13,14 +13,14 @@ CONFIGURE = """
 ccs_tool create shop
 ccs_tool addfence -C power fence_manual
 for id in 1 2 3; do ccs_tool addnode -C vapp$id -n $id -f power nodename=vapp$id; done
-standfast check
-standfast keygen
+standfast config check
+standfast cluster keygen
 scp -p /etc/cluster/cluster.conf /etc/cluster/authkey root@vapp2:/etc/cluster/
 """
 
 
 def test_commands_write_the_file_of_three_machines() -> None:
-    up, down = "standfast up", "standfast down"
+    up, down = "standfast node start", "standfast node stop"
     with two_machines() as machines, ThreadPoolExecutor() as both:
         first, second = machines
         for machine in machines:

@@ -45,10 +45,10 @@ def daemons(node: BootedMachine) -> list[str]:
 
 def start_without_unit(node: BootedMachine) -> str:
     """Start the node as long as systemd knows no unit for its daemon, then install that."""
-    node.must("standfast", "down")
+    node.must("standfast", "node", "stop")
     node.must("rm", "-f", "/etc/systemd/system/standfastd.service")
     node.must("systemctl", "daemon-reload")
-    node.must("standfast", "up")
+    node.must("standfast", "node", "start")
     eventually(lambda: works(node), what="the service runs")
     install_units(node)
     assert node.unit("standfastd", "ActiveState") == "inactive"
@@ -62,7 +62,7 @@ def test_unit_of_a_fresh_machine_is_enabled_and_started(
     install_units(node)
     node.must("systemctl", "enable", "--now", "standfastd")
     eventually(lambda: works(node), what="the service runs")
-    node.must("standfast", "down")
+    node.must("standfast", "node", "stop")
 
 
 def test_unit_takes_over_from_a_daemon_that_was_started_without_it(
@@ -79,6 +79,6 @@ def test_unit_takes_over_from_a_daemon_that_was_started_without_it(
 def test_daemon_that_begins_anew_is_handed_to_its_unit(machines: tuple[BootedMachine, BootedMachine]) -> None:
     _, node = machines
     worker = start_without_unit(node)
-    assert "services here: 1" in node.must("standfast", "daemon", "restart")
+    assert "services here: 1" in node.must("standfast", "node", "restart-daemon")
     assert node.must("cat", "/run/worker.pid") == worker
     eventually(lambda: daemons(node) == [node.unit("standfastd", "MainPID")], what="the old one has ended")

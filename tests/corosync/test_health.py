@@ -31,16 +31,16 @@ def test_replaced_key_is_reported_and_gets_no_node_fenced() -> None:
         for machine in pair:
             eventually(lambda m=machine: "totem.standfast_key" in m.must("corosync-cmapctl"))
         one.key.unlink()
-        assert "corosync still uses the old key" in one.must("standfast", "keygen")
+        assert "corosync still uses the old key" in one.must("standfast", "cluster", "keygen")
         two.key.write_bytes(one.key.read_bytes())
-        one.must("standfast", "daemon", "restart")
+        one.must("standfast", "node", "restart-daemon")
         await_status(two, "vapp1: /etc/cluster/authkey is not the key that corosync uses")
         assert read_findings(one)["corosync key"]["grade"] != "ok"
 
         two.must(*DOWN)
-        assert "vapp1 uses a different key" in two.refuses("standfast", "up")
+        assert "vapp1 uses a different key" in two.refuses("standfast", "node", "start")
         two.must("corosync")  # bypasses that check, as a simultaneous start of both nodes does
-        two.must("standfast", "up", "--no-wait")
+        two.must("standfast", "node", "start", "--no-wait")
         await_status(two, "uses a different key from its peer")
         assert one.members() == ["vapp1"]
 
@@ -96,5 +96,5 @@ def test_reload_waits_while_one_node_has_another_key_and_a_changed_address_is_re
         assert one.corosync_member_count() == 2
 
         one.must("sh", "-c", 'hosts=$(sed s/10.1.4.202/10.1.4.222/ /etc/hosts); echo "$hosts" >/etc/hosts')
-        one.must("standfast", "daemon", "restart")  # resolves the names at once
+        one.must("standfast", "node", "restart-daemon")  # resolves the names at once
         await_status(two, "vapp1: vapp2 now resolves to 10.1.4.222, but corosync uses 10.1.4.202")

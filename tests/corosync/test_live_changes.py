@@ -66,27 +66,31 @@ def test_live_changes_interrupt_no_service(tmp_path):
             )
 
         for node in (first, second):
-            node.must("standfast", "up", "--maintenance", timeout_s=COMMAND_S_MAX)
-        assert [one["kind"] for one in run_json(first, "maintenance off --yes")["differences"]] == ["started"]
+            node.must("standfast", "node", "start", "--maintenance", timeout_s=COMMAND_S_MAX)
+        assert [one["kind"] for one in run_json(first, "cluster maintenance off --yes")["differences"]] == [
+            "started"
+        ]
         assert_uninterrupted("taking over a running server")
 
         corosync = first.unit("corosync", "MainPID")
         run_json(first, "cluster rotate-key")
         (key,) = {node.seen("/etc/cluster/authkey").read_bytes() for node in (first, second)}
         assert key != KEY
-        run_json(first, "maintenance on")
+        run_json(first, "cluster maintenance on")
         assert "standfast cluster maintenance off" in run_refused(first, "node remove vapp2 --dry-run")
         second.must("systemctl", "stop", "corosync", timeout_s=COMMAND_S_MAX)
-        assert "vapp2 could not be probed" in run_refused(first, "maintenance off --yes")
-        second.must("standfast", "up", timeout_s=COMMAND_S_MAX)  # it can join only if vapp1 has switched keys
-        assert run_json(first, "maintenance off")["differences"] == []
+        assert "vapp2 could not be probed" in run_refused(first, "cluster maintenance off --yes")
+        second.must(
+            "standfast", "node", "start", timeout_s=COMMAND_S_MAX
+        )  # it can join only if vapp1 has switched keys
+        assert run_json(first, "cluster maintenance off")["differences"] == []
         assert first.unit("corosync", "MainPID") == corosync
         assert_uninterrupted("rotating the key and restarting one stack")
 
         second.must("systemctl", "mask", "--runtime", "corosync-qdevice")
-        assert "repeat this command" in run_refused(first, "quorum device add vapp3")
+        assert "repeat this command" in run_refused(first, "cluster quorum device add vapp3")
         second.must("systemctl", "unmask", "--runtime", "corosync-qdevice")
-        assert run_json(first, "quorum device add vapp3")["changed"]
+        assert run_json(first, "cluster quorum device add vapp3")["changed"]
         assert "client certificate verified" in third.must("corosync-qnetd-tool", "-lv")
-        assert not run_json(first, "quorum device add vapp3")["changed"]
+        assert not run_json(first, "cluster quorum device add vapp3")["changed"]
         assert_uninterrupted("adding a quorum device, after a failure")

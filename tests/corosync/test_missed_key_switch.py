@@ -37,7 +37,7 @@ def test_node_that_misses_the_switch_is_restarted_and_keeps_its_service(tmp_path
         second.put("/etc/systemd/system/corosync.service.d/missed.conf", REMOVE_FILTER)
         for node in (first, second):
             boot_with_ssh(node, get_ssh_key(tmp_path / "key"))
-            node.must("standfast", "up", timeout_s=COMMAND_S_MAX)
+            node.must("standfast", "node", "start", timeout_s=COMMAND_S_MAX)
         eventually(
             lambda: second.run("clusvcadm", "-e", "web", "-m", "vapp2").returncode == 0,
             what="the service starts",

@@ -69,17 +69,17 @@ QUESTIONS = (
     ),
     Question(
         "why was that node fenced, and who still heard whom?",
-        lambda n: (n.dead, f"why-fenced {n.dead} --at {then(n)}"),
+        lambda n: (n.dead, f"why --node {n.dead} --at {then(n)}"),
         lambda n: (f"{n.dark} .* lost contact with {n.dead}, and reaches", f"{n.dead} no report"),
     ),
     Question(
         "how long did the fencing take, and what did the device say?",
-        lambda n: (n.hit, f"why-fenced {n.hit}"),
+        lambda n: (n.hit, f"why --node {n.hit}"),
         lambda _: (r"took \d+\.\d s from node loss", "Powered OFF", "lost the connection to corosync"),
     ),
     Question(
         "why did it take so long?",
-        lambda n: (n.dead, f"why-fenced {n.dead} --at {then(n)}"),
+        lambda n: (n.dead, f"why --node {n.dead} --at {then(n)}"),
         lambda _: ("failed after .* No such file", "succeeded after", r"\d+\.\d s between the attempts"),
     ),
     Question(
@@ -143,12 +143,12 @@ QUESTIONS = (
     ),
     Question(
         "is the software the same everywhere?",
-        lambda n: (n.dead, "version"),
+        lambda n: (n.dead, "cluster version"),
         lambda _: (r"vapp\d, vapp\d: same version",),
     ),
     Question(
         "what do I hand to somebody who helps me?",
-        lambda n: (n.dead, "support --yes /run/help.tar.gz"),
+        lambda n: (n.dead, "report --bundle --yes /run/help.tar.gz"),
         lambda _: ("/run/help.tar.gz",),
     ),
     Question(
@@ -163,7 +163,7 @@ QUESTIONS = (
     ),
     Question(
         "why is it not on the node where it was yesterday?",
-        lambda n: (n.hit, f"why-not {SERVICE} {n.hit}"),
+        lambda n: (n.hit, f"why {SERVICE} {n.hit}"),
         lambda n: (f"{WEB} is not on {n.hit}: ",),
     ),
     Question(
@@ -174,7 +174,9 @@ QUESTIONS = (
     Question(
         "who has emptied that node?",
         lambda n: (n.dead, "report"),
-        lambda n: (rf"root on vapp.: put {n.drained} in standby \(standfast drain {n.drained}\)",),
+        lambda n: (
+            rf"root on vapp.: put {n.drained} in standby \(standfast node standby {n.drained} --yes\)",
+        ),
     ),
     Question(
         "has this one been interrupted before?",
@@ -183,7 +185,7 @@ QUESTIONS = (
     ),
     Question(
         "what happened while this node was off, one after the other?",
-        lambda n: (n.dead, "history"),
+        lambda n: (n.dead, "report --events"),
         lambda n: (f"fence.failed {n.dead} .* fence.done {n.dead} .* daemon.started {n.dead}",),
     ),
     Question(

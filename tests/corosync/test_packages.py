@@ -171,7 +171,7 @@ def test_getting_started_leads_to_a_fenced_cluster(package: Path, tmp_path: Path
             f"{setup}echo {BMC_PASSWORD} | {fencing}{service}",
             timeout_s=COMMAND_S_MAX,
         )
-        assert "/usr/share/cluster" not in vapp1.run("standfast", "check").stdout + vapp1.journal()
+        assert "/usr/share/cluster" not in vapp1.run("standfast", "config", "check").stdout + vapp1.journal()
         assert "index.md" in type_in(vapp1, move)
         assert "10.77.0.150" in vapp2.must("ip", "address")
         vapp2.unplug()
@@ -222,7 +222,7 @@ def test_previous_package_is_upgraded_restored_and_removed(package: Path, previo
             type_in(machine, downgrade, "/root")
             machine.write(APT, YES)
             configure(machine, CONF.format(services=SITE))
-            machine.must("standfast", "up", "--no-wait")
+            machine.must("standfast", "node", "start", "--no-wait")
         eventually(
             lambda: owner(machines[0]) and owner(machines[0]) == owner(machines[1]), what="the service runs"
         )
@@ -245,7 +245,7 @@ def test_previous_package_is_upgraded_restored_and_removed(package: Path, previo
         node.must("dpkg", "--configure", "standfast", timeout_s=300)
         assert read_stages(node) == ["cman", "rgmanager"]
         type_in(other, upgrade, "/root")
-        assert f"{other.name}: same version" in node.must("standfast", "version")
+        assert f"{other.name}: same version" in node.must("standfast", "cluster", "version")
         assert (starts(machines), owner(other)) == (1, node.name)
         assert node.must("cat", "/etc/default/standfast") == "STANDFAST_WATCHDOG=none\n"
         eventually(
@@ -313,7 +313,7 @@ def test_cman_and_rgmanager_are_two_stages(package: Path) -> None:
 
         vapp2.must("service", "rgmanager", "start")
         eventually(lambda: owner(vapp2) == "vapp2", what="the service runs")
-        vapp1.must("standfast", "up")
+        vapp1.must("standfast", "node", "start")
         crash_daemon(vapp2)
         assert read_stages(vapp1) == read_stages(vapp2) == ["cman", "rgmanager"]
         assert (vapp2.must("clustat").count(", rgmanager"), starts(machines)) == (2, 1)
@@ -332,7 +332,7 @@ def test_cman_and_rgmanager_are_two_stages(package: Path) -> None:
         assert (vapp2.unit("corosync", "ActiveState"), read_stages(vapp2)) == ("inactive", [])
         vapp2.must("systemctl", "start", "standfastd")
         assert read_stages(vapp2) == ["cman", "rgmanager"]
-        vapp2.must("standfast", "down", "--services-only")
+        vapp2.must("standfast", "node", "stop", "--services-only")
         assert read_stages(vapp2) == ["cman"]
 
         # Without rgmanager a node still fences, and the service waits for both.

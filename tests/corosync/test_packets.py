@@ -11,7 +11,7 @@ def test_packets_that_are_too_large_are_named_and_cluster_conf_says_how_large_th
         for machine in two:
             machine.must("ip", "link", "set", "eth0", "mtu", "9000")
 
-        said = two[0].refuses("standfast", "up")
+        said = two[0].refuses("standfast", "node", "start")
         assert "packets of 9000 bytes cannot be sent to vapp2" in said
         assert "ip link set eth0 mtu 1500" in said
         assert "packets of 9000 bytes do not reach vapp2" in two[0].run("standfast", "doctor").stdout

@@ -1,4 +1,4 @@
-"""standfast pair on a machine that systemd rules: the agent is off until then, and on from then on."""
+"""standfast node pair on a machine that systemd rules: the agent is off until then, and on from then on."""
 
 import pytest
 from tests.corosync.booted import two_machines
@@ -14,7 +14,7 @@ def test_agent_is_off_until_somebody_pairs_and_on_from_then_on() -> None:
         eventually(lambda: node.unit("multi-user.target", "ActiveState") == "active", what="it is booted")
         assert node.unit("standfast-ricci", "ActiveState") == "inactive"
 
-        said = node.must("standfast", "pair")
+        said = node.must("standfast", "node", "pair")
 
         assert "start it" not in said
         assert node.unit("ricci", "Id") == "standfast-ricci.service"

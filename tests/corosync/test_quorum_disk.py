@@ -121,7 +121,7 @@ def test_survivor_keeps_its_service_when_the_master_dies_and_its_daemon_restarts
         wait_until(lambda: read_votes(owner) == (2, 1, 2) and read_report(owner).is_master)
         wait_until(lambda: "Last fenced" in owner.must("cman_tool", "nodes", "-f"))
         qdiskd = owner.must("cat", "/run/standfast/qdiskd.lock")
-        owner.must("standfast", "daemon", "restart")
+        owner.must("standfast", "node", "restart-daemon")
         wait_until(lambda: owner_of(owner) == owner.name)
         assert owner.must("cat", "/run/standfast/qdiskd.lock") == qdiskd
         assert owner.must("cat", "/run/web.pid") == pid

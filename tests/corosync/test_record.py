@@ -47,7 +47,7 @@ def live_a_night(three: tuple[Machine, ...]) -> None:
     eventually(lambda: owner_of(third) == "vapp2")
     second.lab.kill("vapp2")
     eventually(lambda: owner_of(third) == "vapp1")
-    third.must("standfast", "daemon", "restart")
+    third.must("standfast", "node", "restart-daemon")
     eventually(lambda: third.members() == first.members() != [])
 
 

@@ -98,7 +98,7 @@ def admin(machines: Machines, server: Path) -> Iterator[Browser]:
     with running_console(server / "console") as lines:
         browser = signed_in(server / "console", lines)
         for machine in machines:
-            code = json.loads(machine.must("standfast", "pair", "--json"))["code"]
+            code = json.loads(machine.must("standfast", "node", "pair", "--json"))["code"]
             assert browser.call("/api/clusters", address=machine.address, code=code).status == 200
         yield browser
 
@@ -126,7 +126,7 @@ def start_boot_rollout(server: Path, *names: str) -> subprocess.Popen[str]:
 
 
 def check_all_are_refused(admin: Browser, server: Path, node: BootedMachine) -> None:
-    assert BUSY in node.run("standfast", "rollout", "--reboot").stderr
+    assert BUSY in node.run("standfast", "cluster", "rollout", "--reboot").stderr
     assert BUSY in await_task(admin, start_console_reboot(admin, node))["text"]
     assert BUSY in start_boot_rollout(server, node.name).communicate()[0]
 
@@ -135,12 +135,14 @@ def test_operators_rollout_excludes_the_others_and_stays_private(
     machines: Machines, admin: Browser, server: Path
 ) -> None:
     vapp1, vapp2 = machines
-    stopped = vapp1.run("standfast", "rollout", "--without", "vapp2", "--", "sh", "-c", "echo secret; false")
+    stopped = vapp1.run(
+        "standfast", "cluster", "rollout", "--without", "vapp2", "--", "sh", "-c", "echo secret; false"
+    )
     assert "vapp1| secret" in stopped.stdout
     check_all_are_refused(admin, server, vapp2)
-    assert "secret" not in vapp1.must("standfast", "rollout", "--json", "--redact")
-    vapp1.must("standfast", "rollout", "--cancel")
-    vapp1.must("standfast", "undrain", "vapp1")
+    assert "secret" not in vapp1.must("standfast", "cluster", "rollout", "--json", "--redact")
+    vapp1.must("standfast", "cluster", "rollout", "--cancel")
+    vapp1.must("standfast", "node", "unstandby", "vapp1", "--yes")
 
 
 def test_console_reboots_both_nodes_and_excludes_the_others(
@@ -176,4 +178,4 @@ def test_boot_server_verifies_each_image_and_excludes_the_others(
     assert "vapp2: done" in output
     assert "vapp1 came back with image 1, not 2" in output
     assert vapp1.must("clustat").count("started") == 2
-    assert "fence.victim" not in vapp1.must("standfast", "history")
+    assert "fence.victim" not in vapp1.must("standfast", "report", "--events")

@@ -1,4 +1,4 @@
-"""`standfast rollout` on machines that systemd boots: with reboots, also of the one on which it is typed, and at night."""
+"""`standfast cluster rollout` on machines with systemd: with reboots, also of its own node, and unattended."""
 
 import re
 from collections.abc import Iterator
@@ -66,31 +66,37 @@ def comes_back(machine: BootedMachine) -> None:
 @pytest.mark.system
 def test_both_are_updated_and_rebooted_and_nobody_is_fenced(machines: Machines) -> None:
     node, other = at_rest(machines)
-    node.must("standfast", "rollout", "--no-wait", "--settle", "1", "--reboot", "--", "/root/update")
+    node.must(
+        "standfast", "cluster", "rollout", "--no-wait", "--settle", "1", "--reboot", "--", "/root/update"
+    )
     comes_back(other)
     comes_back(node)
-    said = other.must("standfast", "rollout", timeout_s=300)
+    said = other.must("standfast", "cluster", "rollout", timeout_s=300)
     assert said.endswith(f"The rollout is done: {other.name}, {node.name}.\n")
     assert (was_updated_alone(node, other), was_updated_alone(other, node)) == (True, True)
     assert owner(other) == node.name
-    assert "fence.victim" not in other.must("standfast", "history")
+    assert "fence.victim" not in other.must("standfast", "report", "--events")
 
 
 def test_only_operators_see_or_begin_one(machines: Machines) -> None:
     node, _ = at_rest(machines)
     for words in ((), ("--", "true")):
-        refused = node.run("runuser", "-u", "nobody", "--", "standfast", "rollout", *words)
-        assert (refused.returncode, "standfast rollout: " in refused.stderr, refused.stdout) == (1, True, "")
+        refused = node.run("runuser", "-u", "nobody", "--", "standfast", "cluster", "rollout", *words)
+        assert (refused.returncode, "standfast cluster rollout: " in refused.stderr, refused.stdout) == (
+            1,
+            True,
+            "",
+        )
 
 
 def test_command_that_reboots_by_itself_is_waited_for_and_not_run_again(machines: Machines) -> None:
     node, other = at_rest(machines)
     order = ("--no-wait", "--settle", "5", "--without", node.name)
-    node.must("standfast", "rollout", *order, "--", "sh", "-c", "/root/update && systemctl reboot")
+    node.must("standfast", "cluster", "rollout", *order, "--", "sh", "-c", "/root/update && systemctl reboot")
     other.await_end()
     assert "a rollout is updating it" in node.must("standfast", "status")
     other.power_on()
-    node.must("standfast", "rollout", timeout_s=300)
+    node.must("standfast", "cluster", "rollout", timeout_s=300)
     assert was_updated_alone(other, node)
 
 
@@ -98,6 +104,7 @@ def test_node_stays_out_until_a_reboot_that_the_command_has_scheduled(machines: 
     node, other = at_rest(machines)
     node.must(
         "standfast",
+        "cluster",
         "rollout",
         "--no-wait",
         "--settle",
@@ -110,16 +117,19 @@ def test_node_stays_out_until_a_reboot_that_the_command_has_scheduled(machines: 
         "+60",
     )
     eventually(
-        lambda: "a shutdown is scheduled" in node.must("standfast", "rollout", "--json"), what="it waits"
+        lambda: "a shutdown is scheduled" in node.must("standfast", "cluster", "rollout", "--json"),
+        what="it waits",
     )
     other.must("shutdown", "-c")
-    node.must("standfast", "rollout", timeout_s=300)
+    node.must("standfast", "cluster", "rollout", timeout_s=300)
 
 
 def test_unit_that_has_failed_since_stops_it(machines: Machines) -> None:
     node, other = at_rest(machines)
     other.write("/root/harmful", "")
-    stopped = node.run("standfast", "rollout", "--settle", "0", "--without", node.name, "--", "/root/update")
+    stopped = node.run(
+        "standfast", "cluster", "rollout", "--settle", "0", "--without", node.name, "--", "/root/update"
+    )
     other.must("rm", "/root/harmful")
     assert (stopped.returncode, "the node is unhealthy: harmed.service failed" in stopped.stdout) == (1, True)
 
@@ -130,13 +140,13 @@ def test_unit_that_has_failed_since_stops_it(machines: Machines) -> None:
     assert repositories.deb_version(node) == "1"  # nor is the next node updated at night
 
     other.must("systemctl", "reset-failed")
-    node.must("standfast", "rollout", "--continue", timeout_s=300)
+    node.must("standfast", "cluster", "rollout", "--continue", timeout_s=300)
 
 
 def moves_nothing(node: BootedMachine, unit: str) -> bool:
-    last = node.must("standfast", "rollout", "--json")
+    last = node.must("standfast", "cluster", "rollout", "--json")
     node.must("systemctl", "start", unit)
-    return node.must("standfast", "rollout", "--json") == last
+    return node.must("standfast", "cluster", "rollout", "--json") == last
 
 
 def test_unattended_upgrades_take_turns_and_move_nothing_without_need(machines: Machines) -> None:
@@ -148,7 +158,7 @@ def test_unattended_upgrades_take_turns_and_move_nothing_without_need(machines: 
         machine.must("systemctl", "start", "--no-block", "apt-daily", "apt-daily-upgrade")
     for machine in machines:
         eventually(lambda m=machine: repositories.deb_version(m) == "3", what="it is updated", within_s=300)
-    node.must("standfast", "rollout", timeout_s=300)
+    node.must("standfast", "cluster", "rollout", timeout_s=300)
     assert (was_updated_alone(node, other), was_updated_alone(other, node)) == (True, True)
     assert moves_nothing(node, "apt-daily-upgrade")
     assert "apt-daily.service" in node.unit("standfast-ask@apt-daily-upgrade", "After").split()
@@ -174,12 +184,12 @@ def test_package_that_is_left_half_installed_at_night_keeps_its_node_out(machine
     repositories.offer_deb(other, 5)
     other.write("/root/failing", "")
     other.must("systemctl", "start", "apt-daily", "apt-daily-upgrade", timeout_s=300)
-    stopped = node.run("standfast", "rollout", timeout_s=300)
+    stopped = node.run("standfast", "cluster", "rollout", timeout_s=300)
     other.must("rm", "/root/failing")
     assert (stopped.returncode, "such as trifle; see: dpkg --audit" in stopped.stdout) == (1, True)
 
     other.must("dpkg", "--configure", "trifle")
-    node.must("standfast", "rollout", "--continue", timeout_s=300)
+    node.must("standfast", "cluster", "rollout", "--continue", timeout_s=300)
 
 
 def test_dnf_automatic_takes_its_node_out_only_for_what_it_installs(machines: Machines) -> None:
@@ -192,7 +202,7 @@ def test_dnf_automatic_takes_its_node_out_only_for_what_it_installs(machines: Ma
 
     node.write("/etc/dnf/automatic.conf", repositories.AUTOMATIC.format("apply_updates = yes"))
     node.must("systemctl", "start", "dnf-automatic", timeout_s=300)
-    node.must("standfast", "rollout", timeout_s=300)
+    node.must("standfast", "cluster", "rollout", timeout_s=300)
     assert (node.must("rpm", "--query", "trifle"), owner(other)) == ("trifle-2-1.noarch\n", node.name)
     assert was_updated_alone(node, other)
     assert moves_nothing(node, "dnf-automatic")

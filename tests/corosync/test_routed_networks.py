@@ -145,7 +145,7 @@ def test_client_follows_a_failover_by_dns_and_errors_restart_nothing(lab):
     run(lab, "vapp1", "standfast resource set web www.example.com interval=1")
     late = "server 10.1.4.53\ndel www.example.com A\nadd www.example.com 1 A 10.2.4.202\nsend\n"
     run(lab, "vapp2", "nsupdate -k /etc/cluster/web.key", late)
-    await_output(lab, "vapp1", "standfast history", "pointed at vapp2 and was corrected")
+    await_output(lab, "vapp1", "standfast report --events", "pointed at vapp2 and was corrected")
 
     write_file(lab, "web.key", run(lab, "core", "tsig-keygen web"), "vapp1")
     write_file(lab, "web.key", key.replace("secret ", ""), "vapp2")
@@ -173,7 +173,7 @@ def test_without_fencing_the_name_settles_in_a_partition_and_follows_the_merge(l
     run(lab, "vapp1", "standfast resource set web www.example.com interval=1")
     run(lab, "vapp1", "standfast service set web requires=quorum --yes")
     unfenced = "sed -e '/<fencedevice /d' -e '/<method /d;/<device /d;/<.method>/d' /etc/cluster/cluster.conf"
-    run(lab, "vapp1", f"{unfenced} >/run/new.conf; standfast apply /run/new.conf --auto-version --yes")
+    run(lab, "vapp1", f"{unfenced} >/run/new.conf; standfast config apply /run/new.conf --auto-version --yes")
 
     lab.cut(*NODES)
     eventually(

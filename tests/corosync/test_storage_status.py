@@ -75,9 +75,7 @@ def test_views_follow_the_disks_of_another_node(lab: Lab) -> None:
     expect(lab, "standfast forecast vapp1", "too few fence disks")
     expect(lab, "standfast metrics --print", 'standfast_storage_ok.*"vapp2",kind="quorum-disk",name="qd"} 0')
     expect(lab, "standfast report", "vapp2, ongoing: quorum disk qd failed")
-    bundle = (
-        "cd $(mktemp -dp /run) && standfast support --yes && tar -xOf *.gz --wildcards '*/vapp2/storage.txt'"
-    )
+    bundle = "cd $(mktemp -dp /run) && standfast report --bundle --yes && tar -xOf *.gz --wildcards '*/vapp2/storage.txt'"
     expect(lab, bundle, "shared1 +failed +vapp2")
 
     lab.set_disk_state("vapp2", DiskState.HEALTHY)

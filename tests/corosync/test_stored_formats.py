@@ -74,7 +74,7 @@ STORED_SINCE = {
     "/var/lib/standfast/config-stamp": 5,
 }
 
-QUESTIONS = ("config history", "fence history", "history -n 1000", "status", "why-fenced vapp3")
+QUESTIONS = ("config history", "fence history", "report --events -n 1000", "status", "why --node vapp3")
 HANGS = "sleep 4444"
 
 
@@ -125,7 +125,7 @@ def is_last_request_shared(mixed: MixedRig) -> bool:
     """
     texts = []
     for name in mixed.rig.names:
-        lines = json.loads(mixed.typed(name, "standfast history --json"))["lines"]
+        lines = json.loads(mixed.typed(name, "standfast report --events --json"))["lines"]
         texts.append([line["text"] for line in lines if line["event"] == "operator.asked"][-1:])
     return all(text == texts[0] for text in texts)
 
@@ -134,7 +134,7 @@ def live(mixed: MixedRig) -> None:
     """Three versions of cluster.conf, a fencing, and one of each decision of an operator."""
     mixed.typed("vapp1", UPDATE.format(1, 2) + UPDATE.format(2, 3) + "fence_node vapp3")
     mixed.comes_back("vapp3")
-    mixed.typed("vapp2", "clusvcadm -e enabled; clusvcadm -d disabled; standfast drain vapp3")
+    mixed.typed("vapp2", "clusvcadm -e enabled; clusvcadm -d disabled; standfast node standby vapp3 --yes")
     mixed.typed("vapp2", "clusvcadm -Z frozen; clusvcadm -l")
     eventually(lambda: is_last_request_shared(mixed), what="the sharing of the last request")
 
@@ -207,8 +207,8 @@ def test_versions_fencings_and_history_are_all_there(takeover: Takeover, node: s
     assert holds(now["config history"], before["config history"])
     assert "external" in [one["how"] for one in before["fence history"]]
     assert holds(now["fence history"][: len(before["fence history"])], before["fence history"])
-    assert holds(now["why-fenced vapp3"], before["why-fenced vapp3"])
-    lines, told = before["history -n 1000"]["lines"], now["history -n 1000"]["lines"]
+    assert holds(now["why --node vapp3"], before["why --node vapp3"])
+    lines, told = before["report --events -n 1000"]["lines"], now["report --events -n 1000"]["lines"]
     assert "config.activated" in [line["event"] for line in lines]
     assert [line for line in lines if not any(holds(one, line) for one in told)] == []
     assert "für 3" in takeover.mixed.typed(node, "standfast config show 3")

@@ -6,6 +6,7 @@ import pytest
 from tests.corosync.storm_audit import lost
 from tests.corosync.storm_lab import need_corosync, storm_rig
 from tests.corosync.storm_rig import Rig, now_ms
+from tests.support.leaving import LEAVE
 from tests.support.waiting import eventually
 
 from standfast.errors import StandfastError
@@ -162,7 +163,7 @@ def test_node_that_leaves_hands_its_service_over_and_is_not_fenced(pair: Rig) ->
     owner = pair.owner()
     (other,) = pair.others(owner)
     before = len(pair.history(other))
-    pair.node(owner).run(["standfast", "leave"], timeout_s=60, check=True)
+    pair.node(owner).run(LEAVE, timeout_s=60, check=True)
     assert pair.audit(members=(other,)) == other
     pair.logs("lab: the daemon (pid")  # it ends a moment after it has left
     pair.lab.operate_daemon(owner, DaemonAction.START)

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from tests.corosync.storm_rig import Rig, now_ms
+from tests.support.leaving import LEAVE
 
 import standfast
 from standfast.cluster.state import PROTOCOL_VERSION, PROTOCOL_VERSION_MIN
@@ -33,11 +34,11 @@ def test_newer_release_joins_as_long_as_it_speaks_as_the_others_do(pair: Rig, tm
     owner = pair.owner()
     (other,) = pair.others(owner)
     server, since_ms = pair.web_server(owner), now_ms()
-    pair.node(other).run(["standfast", "leave"], timeout_s=60, check=True)
+    pair.node(other).run(LEAVE, timeout_s=60, check=True)
     pair.shell(other, release(tmp_path / "next", oldest=PROTOCOL_VERSION, newest=PROTOCOL_VERSION + 1))
     assert pair.audit() == owner
 
-    pair.node(other).run(["standfast", "leave"], timeout_s=60, check=True)
+    pair.node(other).run(LEAVE, timeout_s=60, check=True)
     pair.shell(other, release(tmp_path / "last", oldest=PROTOCOL_VERSION + 1, newest=PROTOCOL_VERSION + 2))
     newer = f"{PROTOCOL_VERSION + 1} to {PROTOCOL_VERSION + 2}"
     refusal = f"it speaks protocol versions {newer}, the cluster speaks version {PROTOCOL_VERSION}"

@@ -1,4 +1,4 @@
-"""`standfast support` on machines that systemd has booted: their journals are in it, and bad places get a sentence."""
+"""`standfast report --bundle` on machines with systemd: it includes their journals, and reports unusable paths."""
 
 import io
 import tarfile
@@ -36,7 +36,7 @@ def _node() -> Iterator[BootedMachine]:
 
 def test_journals_of_both_nodes_are_in_it_without_passwords(node: BootedMachine) -> None:
     eventually(lambda: SECRET in node.journal(), what="an agent says the password")
-    said = node.must("standfast", "support", "--yes", "/root/help.tar.gz", timeout_s=120)
+    said = node.must("standfast", "report", "--bundle", "--yes", "/root/help.tar.gz", timeout_s=120)
     with tarfile.open(fileobj=io.BytesIO(node.seen("/root/help.tar.gz").read_bytes())) as archive:
         files = {
             entry.name.partition("/")[2]: archive.extractfile(entry).read().decode(errors="replace")
@@ -53,16 +53,23 @@ def test_journals_of_both_nodes_are_in_it_without_passwords(node: BootedMachine)
 def test_full_disk_and_a_user_without_rights_get_a_sentence_and_nothing_else(node: BootedMachine) -> None:
     node.must("mkdir", "-p", "/full")
     node.must("mount", "-t", "tmpfs", "-o", "size=4k", "none", "/full")
-    full = node.run("standfast", "support", "--yes", "/full/help.tar.gz", timeout_s=120)
+    full = node.run("standfast", "report", "--bundle", "--yes", "/full/help.tar.gz", timeout_s=120)
     assert (full.returncode, full.stderr.count("\n")) == (1, 1)
     assert "No space left on device; it needs " in full.stderr
     assert node.must("ls", "-A", "/full") == ""
 
     node.must("chmod", "a+x", *map(str, ROOT.parents))  # the checkout may lie in root's home
     other = node.run(
-        "setpriv", "--reuid=nobody", "--clear-groups", "standfast", "support", "--yes", "/tmp/help.tar.gz"
+        "setpriv",
+        "--reuid=nobody",
+        "--clear-groups",
+        "standfast",
+        "report",
+        "--bundle",
+        "--yes",
+        "/tmp/help.tar.gz",
     )
     assert other.returncode == 1
     assert other.stderr == (
-        "standfast support: only root can read the logs and the configuration; run it as root\n"
+        "standfast report --bundle: only root can read the logs and the configuration; run it as root\n"
     )

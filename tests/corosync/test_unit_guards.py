@@ -197,7 +197,7 @@ def test_running_unit_gets_its_guard_and_permit_from_a_new_daemon(pair: Pair) ->
     owner, _ = pair
     pid = owner.unit("billing", "MainPID")
     owner.must("sh", "-ec", f"rm -r {GUARDS} /run/standfast/units; systemctl daemon-reload")
-    owner.must("standfast", "daemon", "restart")
+    owner.must("standfast", "node", "restart-daemon")
     await_guard(owner, "billing")
     assert owner.unit("billing", "MainPID") == pid
     owner.must("systemctl", "restart", "billing")

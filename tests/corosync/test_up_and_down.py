@@ -1,4 +1,4 @@
-"""standfast up and down on real corosync: nodes start one after the other, stop in order, and leave nothing behind."""
+"""standfast node start and node stop on real corosync: nodes join, stop in order, and leave nothing behind."""
 
 import json
 import os
@@ -18,6 +18,7 @@ from tests.corosync.machines import (
     short_folder,
     start_all,
 )
+from tests.support.leaving import LEAVE
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
@@ -49,11 +50,11 @@ def test_three_nodes_start_one_after_the_other_stop_and_start_again(three: tuple
     ) in three:  # the third is not there when the first two have a quorum, and is not to be fenced for that
         machine.edit('<totem token="3000"/>', '<totem token="3000"/><fence_daemon post_join_delay="90"/>')
     first, second, third = three
-    said = first.must("standfast", "up", "--no-wait")
+    said = first.must("standfast", "node", "start", "--no-wait")
     assert said.startswith("Starting cluster: \n   Checking /etc/cluster/cluster.conf... done")
     assert said.endswith("vapp1 is started\n[  OK  ]\n")
     assert "no quorum within 1 s: votes 1, needed 2; unreachable: vapp2, vapp3" in first.refuses(
-        "standfast", "up", "--wait-quorum", "1"
+        "standfast", "node", "start", "--wait-quorum", "1"
     )
     assert re.search(r"Waiting for quorum(?s:.*?)\.\.\. done", second.must(*UP))
     assert "members vapp1, vapp2, vapp3" in third.must(*UP)
@@ -80,7 +81,7 @@ def test_services_go_elsewhere_before_their_node_is_down(two: tuple[Machine, ...
     assert gone.runs() == []
     assert eventually(lambda: owner_of(stays) == stays.name, what="the service's start elsewhere")
     assert stays.members() == [stays.name]
-    assert "fence.began" not in stays.must("standfast", "history")
+    assert "fence.began" not in stays.must("standfast", "report", "--events")
 
 
 @pytest.mark.long
@@ -114,7 +115,7 @@ def test_corosync_that_runs_for_this_node_is_used(two: tuple[Machine, ...]) -> N
     first, _ = two
     first.must(*UP)
     pid = first.must("cat", "/run/corosync.pid")
-    first.must("standfast", "leave")
+    first.must(*LEAVE)
     first.edit('token="3000"', 'token="3500"')
     said = first.must(*UP)
     assert "it belongs to this cluster, process" in said
@@ -128,7 +129,7 @@ def test_corosync_that_runs_for_this_node_is_used(two: tuple[Machine, ...]) -> N
 def test_corosync_that_is_about_to_end_is_waited_for(two: tuple[Machine, ...]) -> None:
     first, _ = two
     first.must(*UP)
-    first.must("standfast", "leave")
+    first.must(*LEAVE)
     said = first.must("sh", "-c", f"corosync-cfgtool -H >/dev/null; exec {' '.join(UP)}")
     assert "vapp1 is up\n[  OK  ]\nNext: " in said
 
@@ -148,7 +149,7 @@ def test_daemon_that_is_leaving_is_waited_for_and_another_one_started(
     )
     with said.open("wb+") as out, Path(os.devnull).open("rb") as nothing:
         node, files = machine.lab.node(machine.name), {"stdin": nothing.fileno(), "stdout": out.fileno()}
-        leave = node.start(("standfast", "leave"), stderr=out.fileno(), **files)
+        leave = node.start(LEAVE, stderr=out.fileno(), **files)
         eventually(lambda: "stopping" in machine.must("clustat"), what="the service's stop")
         up = node.start(UP, stderr=out.fileno(), **files)
         eventually(lambda: ", to leave" in said.read_text(), what="the wait for the daemon")
@@ -184,7 +185,7 @@ def test_machine_that_is_up_as_another_node_says_so(two: tuple[Machine, ...]) ->
 def test_down_without_a_daemon_stops_corosync(two: tuple[Machine, ...]) -> None:
     first, _ = two
     first.must(*UP)
-    first.must("standfast", "leave")
+    first.must(*LEAVE)
     assert any(args.startswith("/usr/sbin/corosync") for args in first.runs())
     first.must(*DOWN)
     assert first.runs() == []
@@ -194,7 +195,7 @@ def test_down_without_a_daemon_stops_corosync(two: tuple[Machine, ...]) -> None:
 def test_corosync_of_others_is_left_alone_by_down(two: tuple[Machine, ...]) -> None:
     first, _ = two
     first.must(*UP)
-    first.must("standfast", "leave")
+    first.must(*LEAVE)
     first.corosync_conf.write_text(FOREIGN)
     assert "skipped: /etc/corosync/corosync.conf was not written by Standfast" in first.must(*DOWN)
     assert any(args.startswith("/usr/sbin/corosync") for args in first.runs())
@@ -273,7 +274,7 @@ def test_interrupted_wait_leaves_what_runs(two: tuple[Machine, ...], tmp_path: P
     first.edit('expected_votes="1"', "")
     with (tmp_path / "out").open("wb+") as out, Path(os.devnull).open("rb") as nothing:
         up = first.lab.node(first.name).start(
-            ("standfast", "up"), stdin=nothing.fileno(), stdout=out.fileno(), stderr=out.fileno()
+            ("standfast", "node", "start"), stdin=nothing.fileno(), stdout=out.fileno(), stderr=out.fileno()
         )
         said = tmp_path / "out"
         eventually(lambda: "unreachable: vapp2" in said.read_text(), what="the wait for quorum")
@@ -305,7 +306,7 @@ def test_cman_tool_joins_and_leaves_with_corosync(two: tuple[Machine, ...]) -> N
 @pytest.mark.long
 def test_node_comes_back_with_its_service_though_its_disks_are_full(one: Machine) -> None:
     add_service((one,))
-    up = ("standfast", "up", "--engine", "corosync")
+    up = ("standfast", "node", "start", "--engine", "corosync")
     one.must(*up)
     one.must(*DOWN)
     for folder in ("/var/lib/standfast", "/var/lib/corosync", "/var/log/cluster"):
@@ -325,4 +326,4 @@ def test_node_comes_back_with_its_service_though_its_disks_are_full(one: Machine
 @pytest.mark.long
 def test_up_says_that_two_nodes_without_two_node_need_each_other(two: tuple[Machine, ...]) -> None:
     two[0].edit('<cman expected_votes="1" two_node="1"/>', "<cman/>")
-    assert "two nodes without two_node" in two[0].must("standfast", "up", "--no-wait")
+    assert "two nodes without two_node" in two[0].must("standfast", "node", "start", "--no-wait")

@@ -72,7 +72,7 @@ def test_cold_start_with_a_dead_node_succeeds_although_a_firewall_drops_the_quer
         first, second, _ = three
         miss_nobody(three)
         first.lab.kill("vapp3")
-        assert "waits" not in first.must("standfast", "up", "--no-wait")
+        assert "waits" not in first.must("standfast", "node", "start", "--no-wait")
         first.must("nft", REJECT_QUERIES.replace("reject with tcp reset", "drop"))
         assert "waits up to 15 s; open port 5405/tcp" in second.must(*UP)
         assert second.members() == ["vapp1", "vapp2"]

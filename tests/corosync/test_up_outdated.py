@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from tests.corosync.machines import DOWN, UP, Machine, machines, short_folder, start_all
+from tests.support.leaving import LEAVE
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
@@ -44,7 +45,7 @@ def setting(machine: Machine, key: str) -> str:
 
 def times_fenced(machine: Machine) -> int:
     """How many fencings its history knows."""
-    return machine.must("standfast", "history").count("fence.began")
+    return machine.must("standfast", "report", "--events").count("fence.began")
 
 
 @pytest.mark.long
@@ -114,7 +115,7 @@ def test_removed_node_does_not_fence_the_single_node_that_remains(engine: str) -
         survivor.edit('config_version="1"', 'config_version="2"')
         refusal = "vapp2 with node id 2 is not in version 2 of cluster.conf, which is active on vapp1"
 
-        assert "no node sent a list" in removed.must("standfast", "up", "--no-wait")
+        assert "no node sent a list" in removed.must("standfast", "node", "start", "--no-wait")
         survivor.must(*UP, "--engine", engine)
         eventually(
             lambda: f"standfastd: {refusal}" in removed.must("cat", "/var/log/cluster/standfastd.log"),
@@ -191,11 +192,12 @@ def test_node_of_another_cluster_with_the_same_name_is_refused_and_fences_nobody
 
 def test_only_who_has_the_key_is_told_the_list_of_nodes(three: tuple[Machine, ...]) -> None:
     first, _, third = three
-    first.must("standfast", "up", "--no-wait")
-    third.must("standfast", "up", "--no-wait")
+    first.must("standfast", "node", "start", "--no-wait")
+    third.must("standfast", "node", "start", "--no-wait")
     third.must(*DOWN)
     assert re.search(
-        "newer list of nodes... done.*: the local list is current", third.must("standfast", "up", "--no-wait")
+        "newer list of nodes... done.*: the local list is current",
+        third.must("standfast", "node", "start", "--no-wait"),
     )
     third.must(*DOWN)
     third.key.unlink()
@@ -203,7 +205,7 @@ def test_only_who_has_the_key_is_told_the_list_of_nodes(three: tuple[Machine, ..
     third.key.chmod(0o400)
     assert re.search(
         "uses a key that differs .*\n.*done.*: no node sent a list",
-        third.must("standfast", "up", "--no-wait"),
+        third.must("standfast", "node", "start", "--no-wait"),
     )
 
 
@@ -214,7 +216,7 @@ def test_corosync_that_runs_with_a_newer_list_of_nodes_keeps_it(three: tuple[Mac
     start_all(three)
     update(first, old.replace('token="3000"', 'token="3600"'))
     eventually(lambda: setting(third, "runtime.config.totem.token") == "3600", what="the new token time")
-    third.must("standfast", "leave")
+    third.must(*LEAVE)
     third.conf.write_text(old)
     said = third.must(*UP)
     assert "with the newer version 2 of cluster.conf" in said
@@ -225,10 +227,12 @@ def test_corosync_that_runs_with_a_newer_list_of_nodes_keeps_it(three: tuple[Mac
 @pytest.mark.long
 def test_preparation_for_a_service_manager_starts_nothing(three: tuple[Machine, ...]) -> None:
     first, *_ = three
-    assert first.must("standfast", "up", "--prepare").endswith("corosync may start on vapp1\n[  OK  ]\n")
+    assert first.must("standfast", "node", "start", "--prepare").endswith(
+        "corosync may start on vapp1\n[  OK  ]\n"
+    )
     assert (first.runs(), first.corosync_conf.exists()) == ([], True)
     first.key.unlink()
-    assert "standfast cluster keygen" in first.refuses("standfast", "up", "--prepare")
+    assert "standfast cluster keygen" in first.refuses("standfast", "node", "start", "--prepare")
 
 
 @pytest.mark.long

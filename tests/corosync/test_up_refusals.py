@@ -1,4 +1,4 @@
-"""standfast up and keygen on a node that is not as it should be: a sentence that says what to do, and nothing started."""
+"""standfast node start and cluster keygen on a misconfigured node: they name a remedy, and start nothing."""
 
 import stat
 from collections.abc import Callable, Iterator
@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from tests.corosync.machines import DOWN, UP, Machine, machines, short_folder, start_all
+from tests.support.leaving import LEAVE
 from tests.support.waiting import eventually
 
 from standfast.linux.distribution import suggest_install
@@ -188,13 +189,13 @@ def test_corosync_that_ends_at_once(node: Machine) -> None:
 
 def test_solo_with_two_nodes(node: Machine) -> None:
     assert "would run services twice in a cluster of 2 nodes" in node.refuses(
-        "standfast", "up", "--engine", "solo"
+        "standfast", "node", "start", "--engine", "solo"
     )
 
 
 def test_corosync_of_another_cluster(node: Machine) -> None:
     node.must(*UP)
-    node.must("standfast", "leave")
+    node.must(*LEAVE)
     node.edit('name="VMCluster"', 'name="Other"')
     text = node.refuses(*UP)
     assert (
@@ -205,15 +206,20 @@ def test_corosync_of_another_cluster(node: Machine) -> None:
 
 def test_second_start_at_the_same_time(node: Machine) -> None:
     node.must("mkdir", "-p", "/run/standfast")
-    node.must("sh", "-c", "echo 'standfast up, process 7' >/run/standfast/turn.lock")
-    script = "exec 9<>/run/standfast/turn.lock; flock 9; standfast up --wait-quorum 30"
+    node.must("sh", "-c", "echo 'standfast node start, process 7' >/run/standfast/turn.lock")
+    script = "exec 9<>/run/standfast/turn.lock; flock 9; standfast node start --wait-quorum 30"
     result = node.run("sh", "-c", script)
     assert result.returncode == 1
-    assert "this node is already being started or stopped by standfast up, process 7" in result.stderr
+    assert "this node is already being started or stopped by standfast node start, process 7" in result.stderr
 
 
 def test_words_that_are_no_options(node: Machine) -> None:
-    for arguments in (("up", "--wait-quorum", "soon"), ("up", "now"), ("down", "now"), ("keygen", "a", "b")):
+    for arguments in (
+        ("node", "start", "--wait-quorum", "soon"),
+        ("node", "start", "--now"),
+        ("node", "stop", "--now"),
+        ("cluster", "keygen", "a", "b"),
+    ):
         result = node.run("standfast", *arguments)
         assert (result.returncode, result.stdout) == (2, "")
         assert "usage: standfast" in result.stderr
@@ -221,11 +227,11 @@ def test_words_that_are_no_options(node: Machine) -> None:
 
 def test_key_is_made_once(node: Machine) -> None:
     node.key.unlink()
-    said = node.must("standfast", "keygen")
+    said = node.must("standfast", "cluster", "keygen")
     assert said.endswith("   scp -p /etc/cluster/authkey root@vapp2:/etc/cluster/authkey\n")
     made = node.key.stat()
     assert (stat.S_IMODE(made.st_mode), made.st_size) == (0o400, 256)
-    again = node.run("standfast", "keygen")
+    again = node.run("standfast", "cluster", "keygen")
     assert (again.returncode, node.key.stat().st_mtime_ns) == (1, made.st_mtime_ns)
     assert "a key already exists" in again.stderr
 
@@ -237,8 +243,8 @@ def test_node_without_the_right_key_cannot_join(pair: tuple[Machine, ...], node:
     node.key.unlink()
     node.key.write_bytes(WRONG_KEY)
     node.key.chmod(0o400)
-    second.must("standfast", "up", "--no-wait")
-    text = node.refuses("standfast", "up", "--wait-quorum", "6")
+    second.must("standfast", "node", "start", "--no-wait")
+    text = node.refuses("standfast", "node", "start", "--wait-quorum", "6")
     assert "no quorum within 6 s: votes 1, needed 2; unreachable: vapp2" in text
     assert "a different key (compare: sha256sum /etc/cluster/authkey)" in text
     assert "standfast cluster ports" in text

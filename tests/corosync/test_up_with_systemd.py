@@ -1,4 +1,4 @@
-"""standfast up and down where corosync was there first: systemd's units, and the example that a package starts.
+"""standfast node start and node stop where corosync was there first: systemd's units, and the example that a package starts.
 
 systemd itself is not run here; a small program in its place starts and stops the same programs, and notes how it is asked.
 """

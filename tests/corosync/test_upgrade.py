@@ -46,11 +46,11 @@ def _machines(tmp_path: Path) -> Iterator[tuple[BootedMachine, BootedMachine]]:
         for machine in machines:
             configure(machine, CONF.format(services=SITE).replace('<totem token="3000"/>', ""))
         by_hand, by_systemd = machines
-        by_hand.must("standfast", "up", "--no-wait")
+        by_hand.must("standfast", "node", "start", "--no-wait")
         install_units(by_hand)
         install_units(by_systemd)
         by_systemd.must("systemctl", "enable", "standfastd")
-        by_systemd.must("standfast", "up", "--no-wait")
+        by_systemd.must("standfast", "node", "start", "--no-wait")
         yield machines
 
 

@@ -91,7 +91,7 @@ def test_lost_nodes_are_switched_off_by_their_devices_and_come_back_when_these_s
         rig.wait_until_whole()
         rig.lose(vapp5=rig.lab.freeze)
         (fifth,) = rig.fenced("vapp1", "vapp5")
-        explained = rig.run("vapp1", "standfast", "why-fenced", "vapp5").stdout
+        explained = rig.run("vapp1", "standfast", "why", "--node", "vapp5").stdout
         rig.wait_until_whole()
 
         off, on = "off: Success: Powered OFF", "on: Success: Powered ON"

@@ -127,6 +127,6 @@ class Workloads:
         site.api.send(f"{ONE}/configuration/discard")
         site.await_nodes(len(NODES))
         if site.fetch_cluster()["status"]["maintenance"]:
-            site.run("vapp1", "standfast", "maintenance", "off", "--yes", "--force")
+            site.run("vapp1", "standfast", "cluster", "maintenance", "off", "--yes", "--force")
         self.apply(self.original)
         site.await_members(len(NODES))

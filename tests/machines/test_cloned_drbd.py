@@ -67,7 +67,7 @@ def volume() -> Iterator[Volume]:
 def test_start_and_switchover(volume: Volume) -> None:
     primary, secondary = volume.wait_for_replication()
     events = volume.lab.list_power_events()
-    primary.shell("standfast move disk")
+    primary.shell("standfast service move disk")
     volume.verify(secondary)
     assert primary.shell("drbdadm role r0") == "Secondary/Primary"
     assert "not supported" not in primary.shell("standfast status")
@@ -78,10 +78,10 @@ def test_drain_switches_over_and_warns_about_the_last_copy(volume: Volume) -> No
     primary, secondary = volume.wait_for_replication()
     events = volume.lab.list_power_events()
     warning = "no connected peer has an up-to-date copy of r0"
-    assert warning not in primary.shell(f"standfast drain {primary.name} 2>&1")
+    assert warning not in primary.shell(f"standfast node standby {primary.name} --yes 2>&1")
     volume.verify(secondary)
-    assert warning in secondary.run(f"standfast drain {secondary.name} --plan").stderr
-    primary.shell(f"test ! -e /sys/block/drbd0; standfast undrain {primary.name}")
+    assert warning in secondary.run(f"standfast node standby {secondary.name} --dry-run").stderr
+    primary.shell(f"test ! -e /sys/block/drbd0; standfast node unstandby {primary.name} --yes")
     assert volume.wait_for_replication()[0].name == secondary.name
     assert volume.lab.list_power_events() == events
 
@@ -89,10 +89,10 @@ def test_drain_switches_over_and_warns_about_the_last_copy(volume: Volume) -> No
 def test_clean_shutdown_of_the_primary_fences_no_node(volume: Volume) -> None:
     primary, secondary = volume.wait_for_replication()
     events = volume.lab.list_power_events()
-    primary.shell("standfast down")
+    primary.shell("standfast node stop --no-check")
     volume.verify(secondary)
     assert volume.lab.list_power_events() == events
-    primary.shell("standfast up")
+    primary.shell("standfast node start")
 
 
 def test_failover_after_power_loss(volume: Volume) -> None:

@@ -43,9 +43,9 @@ def test_cloned_mount_through_drain_restart_and_power_loss(lab: StorageLab) -> N
     wait_for_writes(first, second)
     wait_for_writes(second, first)
 
-    first.shell("standfast drain vapp2")
+    first.shell("standfast node standby vapp2 --yes")
     assert second.run(MOUNTED).returncode == 1
-    first.shell("standfast undrain vapp2")
+    first.shell("standfast node unstandby vapp2 --yes")
     wait_for_writes(first, second)
 
     before = lab.shell_on_all(INVOCATION)
@@ -61,6 +61,6 @@ def test_cloned_mount_through_drain_restart_and_power_loss(lab: StorageLab) -> N
     wait_for_writes(first, first)
     wait_for_writes(first, second)
 
-    second.shell("standfast down")
+    second.shell("standfast node stop")
     assert second.run(MOUNTED).returncode == 1
     wait_for_writes(first, first)

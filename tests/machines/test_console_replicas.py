@@ -54,7 +54,7 @@ def test_adoption_switchover_and_reseed(tmp_path: Path) -> None:
         eventually(lambda: site.lab.node("vapp1").run(("test", "-e", marker)).returncode, within_s=WAIT_S)
         await_primary("vapp2")
 
-        move = {"arguments": ["standfast", "move", "postgresql", "vapp1"]}
+        move = {"arguments": ["standfast", "service", "move", "postgresql", "vapp1"]}
         for right, status in (("view", 403), ("service_cmd", 200)):
             client = site.api.another()
             grants = {"clusters": {"vmcluster": [right]}}

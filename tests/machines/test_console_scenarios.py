@@ -487,7 +487,7 @@ def test_t18_edit_a_file_without_a_cluster(admin: User, tmp_path: Path) -> None:
     text = admin.page.run("""(form => fetch(form.action, {method: "POST", body: new URLSearchParams(new FormData(form))})
         .then((answer) => answer.text()))(document.querySelector("form[action$=download]"))""")
     (file := tmp_path / "cluster.conf").write_text(text)
-    check = (Path(sys.executable).with_name("standfast"), "check", file)
+    check = (Path(sys.executable).with_name("standfast"), "config", "check", file)
     result = subprocess.run(check, capture_output=True, text=True, check=False)
     assert result.returncode == 1, result  # valid, with warnings: the nodes have no fence methods
     kept = original.replace('"7"', '"8"').splitlines()
@@ -626,6 +626,7 @@ def database(site: Site, admin: User) -> None:
         create_servers(site.lab)
         adopt = (
             "standfast",
+            "service",
             "adopt",
             "postgresql",
             "--replicas",

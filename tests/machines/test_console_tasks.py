@@ -62,7 +62,9 @@ def await_owner(site: Site, node: str) -> None:
 
 
 def count_starts(site: Site, service: str) -> int:
-    return len(re.findall(rf"service\.started +{service}\b", site.run("vapp3", "standfast", "history")))
+    return len(
+        re.findall(rf"service\.started +{service}\b", site.run("vapp3", "standfast", "report", "--events"))
+    )
 
 
 def test_sign_in(admin: User, guest: User) -> None:
@@ -275,7 +277,7 @@ def test_token_and_curl(site: Site, admin: User) -> None:
     )
     (cluster,) = json.loads(subprocess.check_output((*curl, f"{site.url}/api/clusters")))
     assert cluster["members"] == 3
-    command = json.dumps({"arguments": ["standfast", "maintenance", "on"]})
+    command = json.dumps({"arguments": ["standfast", "cluster", "maintenance", "on"]})
     assert (
         json.loads(subprocess.check_output((*curl, f"{site.url}/api{ONE}/run", "-d", command)))["code"]
         == "forbidden"
@@ -427,7 +429,9 @@ def test_ban_and_clone(site: Site, admin: User) -> None:
 def test_bulk_move_respects_domains_and_constraints(site: Site, admin: User) -> None:
     services = """<service name="leader" domain="pair"><process name="leader" command="/bin/sleep 9999"/></service>
         <service name="follower"><process name="follower" command="/bin/sleep 9999"/></service></rm>"""
-    site.run("vapp1", "standfast", "domain", "add", "pair", "vapp2", "vapp3", "restricted=1", "--yes")
+    site.run(
+        "vapp1", "standfast", "constraint", "domain", "add", "pair", "vapp2", "vapp3", "restricted=1", "--yes"
+    )
     admin.open(f"{ONE}/configuration/text")
     admin.edit_text("</rm>", services.replace('"follower">', '"follower"><colocate service="leader"/>'))
     admin.press("Review and activate")

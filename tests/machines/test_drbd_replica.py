@@ -210,11 +210,11 @@ def test_one_command_mirrors_two_disks(volume: Volume) -> None:
 def test_switchover_and_drain_fence_no_node(volume: Volume) -> None:
     primary, secondary = volume.wait_until_safe()
     events = volume.lab.list_power_events()
-    primary.shell("standfast move data")
+    primary.shell("standfast service move data")
     assert volume.wait_until_safe()[0].name == secondary.name
-    secondary.shell(f"standfast drain {secondary.name}")
+    secondary.shell(f"standfast node standby {secondary.name} --yes")
     volume.verify(primary)
-    secondary.shell(f"test ! -e /sys/block/drbd0; standfast undrain {secondary.name}")
+    secondary.shell(f"test ! -e /sys/block/drbd0; standfast node unstandby {secondary.name} --yes")
     volume.wait_until_safe()
     assert volume.lab.list_power_events() == events
 
@@ -243,7 +243,7 @@ def test_link_loss_is_recorded_before_the_primary_writes_alone(volume: Volume) -
     primary.wait_until("dmesg | grep -q 'fence-peer helper returned 4'", timeout_s=60)
     secondary.wait_until("drbdadm dstate data | grep -qx UpToDate/DUnknown")
     run_refused(secondary, "drbdadm primary data")
-    run_refused(primary, "standfast move data")
+    run_refused(primary, "standfast service move data")
     assert volume.lab.list_power_events() == events
 
     # The secondary still considers itself UpToDate, but must not take over.
@@ -268,7 +268,7 @@ def test_secondary_is_monitored(volume: Volume) -> None:
     secondary.set_disk_state(DiskState.FAILING, 0, 1)
     volume.verify(primary)
     wait_for_status(primary, "Failover unavailable")
-    primary.wait_until("standfast history | grep -q 'data is Diskless'")
+    primary.wait_until("standfast report --events | grep -q 'data is Diskless'")
     secondary.set_disk_state(DiskState.HEALTHY)
     secondary.wait_until(f"clusvcadm -d copy:data@{secondary.name}; clusvcadm -e copy:data@{secondary.name}")
     volume.wait_until_safe()
@@ -321,7 +321,7 @@ def test_replaced_disk_is_overwritten_only_by_a_reseed(volume: Volume) -> None:
     wait_for_status(primary, f"{secondary.name} +standby +empty .*no DRBD metadata")
     primary.shell(f"standfast replica reseed data {secondary.name} --yes")
     volume.wait_until_safe()
-    primary.shell("standfast move data")
+    primary.shell("standfast service move data")
     volume.verify(secondary)
 
 
@@ -336,7 +336,7 @@ def test_peer_is_barred_until_all_volumes_are_in_sync(lab: StorageLab) -> None:
     second.wait_until("test \"$(drbdadm dstate r0 | xargs)\" = 'UpToDate/UpToDate Inconsistent/UpToDate'")
     wait_for_status(first, "vapp2 +standby +seeding 5[0-9]%", "disk")
     wait_for_status(first, "Failover unavailable", "disk")
-    run_refused(first, "standfast move disk vapp2")
+    run_refused(first, "standfast service move disk vapp2")
     first.shell("clusvcadm -d copy:disk@vapp1")
     wait_for_status(second, "No primary: waiting for the data of vapp1", "disk")
     run_refused(second, "standfast replica promote disk vapp2 --force --yes")
@@ -344,5 +344,5 @@ def test_peer_is_barred_until_all_volumes_are_in_sync(lab: StorageLab) -> None:
     lab.shell_on_all("sed -i 's/rate 1k/rate 50M/' /etc/drbd.d/r0.res")
     second.shell("drbdadm adjust r0; clusvcadm -e copy:disk@vapp1")
     wait_for_status(first, "Failover safe", "disk")
-    first.shell("standfast move disk vapp2")
+    first.shell("standfast service move disk vapp2")
     assert second.shell("drbdadm role r0").split() == ["Primary/Secondary"] * 2

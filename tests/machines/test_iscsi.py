@@ -27,7 +27,7 @@ echo $n | dd of=$1 bs=512 seek=$n conv=sync,nocreat oflag=direct status=none; ec
 done"""
 GFS2 = f'<dlm enabled="1"><mount device="{DISK}" mountpoint="/srv/data"/></dlm>'
 MOUNTED = "grep -q ' /srv/data gfs2 ' /proc/mounts"
-START = "systemctl --no-block start standfastd"  # `standfast up` times out on a busy host
+START = "systemctl --no-block start standfastd"  # `standfast node start` times out on a busy host
 SERVING = "grep -q 1 /sys/kernel/config/target/iscsi/iqn*/tpgt_1/enable"
 
 
@@ -78,7 +78,7 @@ def test_export_fails_over_without_an_error_or_a_lost_write(lab: StorageLab) -> 
     assert stored.split() == acked
 
     shown = client.shell(
-        "journalctl; standfast history; standfast doctor || true; standfast status --json || true"
+        "journalctl; standfast report --events; standfast doctor || true; standfast status --json || true"
     )
     assert "naa.6001405" in shown
     assert PASSWORD not in shown
@@ -123,9 +123,9 @@ def test_gfs2_on_the_own_export_survives_cluster_stops(lab: StorageLab) -> None:
 
     start_daemons(lab, IMPORT + EXPORT + GFS2)
     write_without_sync()
-    one.shell("standfast down")
+    one.shell("standfast node stop")
     two.wait_until(SERVING)
-    two.shell("hostname >>/srv/data/vapp2; standfast down")
+    two.shell("hostname >>/srv/data/vapp2; standfast node stop")
 
     lab.shell_on_all(START)  # with sessions that are waiting for the target
     write_without_sync()
@@ -134,7 +134,7 @@ def test_gfs2_on_the_own_export_survives_cluster_stops(lab: StorageLab) -> None:
         for machine in lab.machines:
             switch(machine.name)
     write_without_sync()
-    lab.shell_on_all("standfast down")
+    lab.shell_on_all("standfast node stop")
 
     one.shell("fsck.gfs2 -n /dev/disk/shared0; mount -o lockproto=lock_nolock /dev/disk/shared0 /mnt")
     assert one.shell("cat /mnt/vapp*").split() == ["vapp1"] * 3 + ["vapp2"] * 4

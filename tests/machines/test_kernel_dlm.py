@@ -67,7 +67,7 @@ def test_daemon_restarts_do_not_disturb_the_mount(lab: StorageLab) -> None:
         # An emulated daemon needs longer than the grace period to restart.
         edit_config(node, 's|<fence_daemon|& post_fail_delay="120"|')
         node.shell(
-            "systemd-run --unit user --working-directory /srv/web sleep infinity; standfast daemon restart"
+            "systemd-run --unit user --working-directory /srv/web sleep infinity; standfast node restart-daemon"
         )
         node.shell(f"systemctl kill --kill-whom main -s KILL standfastd; {WRITE}")
         node.shell(f"systemctl restart dlm lvmlockd lvmlocks; kill -9 $(cat /run/lvmlockd.pid); {WRITE}")
@@ -87,10 +87,10 @@ def test_layers_stop_and_start_in_order(lab: StorageLab) -> None:
         assert [node.run(f"service {name} status").returncode for name in ("gfs", "gfs2", "clvmd")] == [3] * 3
         node.shell(f"systemctl start clvmd; systemctl start gfs2; {WRITE}")
         node.shell("systemd-run --working-directory /srv/web sleep infinity; dlm_tool join application")
-        assert "lockspaces are still in use: application" in node.run("standfast down 2>&1").stdout
+        assert "lockspaces are still in use: application" in node.run("standfast node stop 2>&1").stdout
         node.shell(f"dlm_tool leave application; systemctl stop cman; {STOPPED}")
         other.shell(WRITE)
-        node.shell("standfast up")
+        node.shell("standfast node start")
 
 
 def test_exclusive_volume_follows_its_service(lab: StorageLab) -> None:
@@ -141,7 +141,7 @@ def test_healed_partition_blocks_until_one_side_is_confirmed_off(lab: StorageLab
         eventually(lambda: not all(lab.shell_on_all("pidof dlm_controld || true")), within_s=600)
         alive = lab.shell_on_all("pidof dlm_controld || true")
         winner, loser = nodes if alive[0] else reversed(nodes)
-        loser.wait_until("standfast up 2>&1 | grep -q 'must be fenced'")
+        loser.wait_until("standfast node start 2>&1 | grep -q 'must be fenced'")
         winner.wait_until("dlm_tool ls web | grep -q 'wait fencing'")
         lab.switch_off(loser.name)
         winner.shell(f"fence_ack_manual -O -n {loser.name}; {WRITE}")

@@ -34,12 +34,12 @@ def start_as_in_rhcs(lab: StorageLab, *, is_concurrent: bool = True) -> None:
 
 def restart_with_absent_node(lab: StorageLab) -> None:
     first, second, last = lab.machines
-    last.shell(f"standfast down; {STOPPED}")
+    last.shell(f"standfast node stop; {STOPPED}")
     for value, condition in ((0, STOPPED), (1, WRITE)):  # makes dlm_controld repeat its startup fencing
         edit_config(first, f's/enabled="."/enabled="{value}"/')
         first.wait_until(condition)
         second.wait_until(condition)
-    lab.shell_on_all(f"standfast down; {STOPPED}")
+    lab.shell_on_all(f"standfast node stop; {STOPPED}")
     lab.start_cluster()
     for node in lab.machines:
         node.wait_until(MOUNTED)

@@ -88,7 +88,7 @@ def cold_start(cluster: OcfCluster, *, late: str) -> None:
     cluster.power_cycle()
     cluster.start(*early)
     cluster.wait_for(lambda: cluster.find_copies("db") == early, f"copies after the fencing of {late}")
-    attributes = cluster.run(min(early), "standfast attribute list")  # `start` has attempted an election
+    attributes = cluster.run(min(early), "standfast node attribute list")  # `start` has attempted an election
     assert "sql-" in attributes
     assert "master-sql" not in attributes
     cluster.start(late)
@@ -99,11 +99,11 @@ def test_mariadb_keeps_its_data_through_switchover_node_loss_and_cold_start() ->
         client = Client(cluster)
         first = client.write_and_verify(NODES)
 
-        assert "score" in cluster.run(first, "! standfast move db 2>&1")
+        assert "score" in cluster.run(first, "! standfast service move db 2>&1")
         assert client.write_and_verify(NODES) == first
-        cluster.run(first, f"standfast drain {first}")
+        cluster.run(first, f"standfast node standby {first} --yes")
         second = client.write_and_verify(NODES - {first})
-        cluster.run(first, f"standfast undrain {first}")
+        cluster.run(first, f"standfast node unstandby {first} --yes")
         assert client.write_and_verify(NODES) == second
 
         cluster.crash(second)
@@ -140,9 +140,9 @@ def test_mariadb_loses_no_write_to_a_lock_or_to_a_shutdown_without_replication()
         hold_lock(third, "FLUSH TABLES WITH READ LOCK")
         assert client.insert_row() == second
         assert "may lose writes" in cluster.run(first, f"! standfast node standby {second} --yes 2>&1")
-        cluster.run(second, "standfast down")
+        cluster.run(second, "standfast node stop --no-check")
         cluster.wait_for(
-            lambda: "master-sql" in cluster.run(first, "standfast attribute list"), "an election"
+            lambda: "master-sql" in cluster.run(first, "standfast node attribute list"), "an election"
         )
         assert "may lack writes" in cluster.run(first, "standfast why primary:db")
         cluster.run(third, "mariadb -e 'KILL USER root' || true")
@@ -166,13 +166,13 @@ def test_galera_keeps_its_data_through_switchover_node_loss_and_cold_start() -> 
         assert cluster.try_run("node1", f"setpriv --reuid nobody {connect}") is None
         assert cluster.try_run("core", connect) is None
 
-        cluster.run(first, f"standfast drain {first}")
+        cluster.run(first, f"standfast node standby {first} --yes")
         verify(NODES - {first})
-        cluster.run(first, f"standfast undrain {first}")
+        cluster.run(first, f"standfast node unstandby {first} --yes")
         verify(NODES)
 
         # node3 wins a tie in the election, so it is the one to leave with outdated data.
-        cluster.run(first, "standfast move vip node3")
+        cluster.run(first, "standfast service move vip node3")
         assert verify(NODES) == "node3"
         cluster.crash("node3")
         verify(NODES - {"node3"})

@@ -94,7 +94,7 @@ class Site:
         assert set(self.written) <= set(map(int, stored.split()))
 
     def migrate(self, option: str, machine: BootedMachine | None = None) -> str:
-        words = f"standfast import pacemaker {option} --yes 2>&1"
+        words = f"standfast cluster import pacemaker {option} --yes 2>&1"
         output = (machine or self.machines[0]).must("sh", "-c", words, timeout_s=LIMIT_S)
         print(output)
         assert BMC_PASSWORD not in output
@@ -103,7 +103,7 @@ class Site:
     def kill_in_stage(self, option: str, stage: str) -> None:
         """Run the command, and kill it when the local node has begun the stage. The node's own step goes on."""
         first = self.machines[0]
-        script = f"echo $$; exec standfast import pacemaker {option} --yes 2>&1"
+        script = f"echo $$; exec standfast cluster import pacemaker {option} --yes 2>&1"
         with subprocess.Popen(
             (*first.within, "sh", "-c", script), stdout=subprocess.PIPE, text=True
         ) as command:
@@ -182,7 +182,7 @@ def open_site(scenario: str, directory: Path) -> Iterator[Site]:
 
 
 PACEMAKER_SCORE = "crm_attribute --name master-pg --node {} --lifetime forever --query --quiet"
-STANDFAST_SCORE = "standfast attribute get master-pg --node {}"
+STANDFAST_SCORE = "standfast node attribute get master-pg --node {}"
 
 
 @pytest.fixture(scope="module")
@@ -257,12 +257,12 @@ def test_dlm_and_sbd_get_a_procedure_that_works(tmp_path: Path) -> None:
     with open_site("web", tmp_path) as site:
         first, everywhere = site.machines[0], site.cluster.run_everywhere
         run_script(first, ADD_DLM)
-        assert "nothing was changed: DLM" in run_refused(first, "import pacemaker --takeover --yes")
+        assert "nothing was changed: DLM" in run_refused(first, "cluster import pacemaker --takeover --yes")
         run_script(first, "pcs resource delete dlm --force; pcs property set no-quorum-policy=")
         site.machines[1].write("/etc/systemd/system/sbd.service", SBD_UNIT)
         site.machines[1].must("systemctl", "enable", "sbd")
         site.verify_pacemaker()
-        procedure = run_refused(first, "import pacemaker --takeover --yes")
+        procedure = run_refused(first, "cluster import pacemaker --takeover --yes")
         assert "nothing was changed: sbd" in procedure
         site.verify_pacemaker()
 
@@ -308,7 +308,7 @@ def test_web_site_is_left_unchanged_if_unfit(web: Site) -> None:
     state = "cat /var/lib/standfast/takeover/* /etc/cluster/* /etc/corosync/corosync.conf 2>&1 | md5sum"
     before = web.cluster.run_everywhere(state)
     assert "Dry run" in web.migrate("--takeover --dry-run")
-    assert "confirm with --yes" in run_refused(first, "import pacemaker --takeover")
+    assert "confirm with --yes" in run_refused(first, "cluster import pacemaker --takeover")
     update = "pcs stonith update bmc-vapp2 --force"
     for change, message, undo in (
         (
@@ -319,12 +319,12 @@ def test_web_site_is_left_unchanged_if_unfit(web: Site) -> None:
         (f"crm_resource --fail -r web -N {holder}", f"of web has failed on {holder}", "pcs resource cleanup"),
     ):
         run_script(first, f"{change}; crm_resource --wait")
-        error = run_refused(first, "import pacemaker --takeover --yes")
+        error = run_refused(first, "cluster import pacemaker --takeover --yes")
         assert message in error
         assert BMC_PASSWORD not in error
         run_script(first, f"{undo}; crm_resource --wait")
     second.must("systemctl", "stop", "pacemaker", timeout_s=LIMIT_S)
-    assert "vapp2 is offline" in run_refused(first, "import pacemaker --takeover --yes")
+    assert "vapp2 is offline" in run_refused(first, "cluster import pacemaker --takeover --yes")
     second.must("systemctl", "start", "pacemaker")
     web.verify_pacemaker()
     assert web.cluster.run_everywhere(state) == before
@@ -343,7 +343,7 @@ def test_web_site_with_reboots_during_the_takeover(web: Site) -> None:
     active.close()
     web.cluster.power_on(active)
     assert f"service:site on {active.name} was not found" in run_refused(
-        active, "import pacemaker --takeover --yes"
+        active, "cluster import pacemaker --takeover --yes"
     )
     assert not web.list_managers()
     web.migrate("--revert")
@@ -356,8 +356,8 @@ def test_web_site_with_reboots_before_either_manager_resumes(web: Site) -> None:
     active = web.find_holder()
     active.close()
     web.cluster.power_on(active)
-    assert "maintenance off --force" in run_refused(active, "import pacemaker --takeover --yes")
-    run_script(active, "standfast maintenance off --force --yes --wait")
+    assert "maintenance off --force" in run_refused(active, "cluster import pacemaker --takeover --yes")
+    run_script(active, "standfast cluster maintenance off --force --yes --wait")
     web.migrate("--takeover")
     web.verify_standfast()
     active = web.find_holder()

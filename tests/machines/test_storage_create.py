@@ -74,9 +74,11 @@ def test_quorum_disk_is_enabled_and_disabled_live(lab: StorageLab) -> None:
 def test_plan_names_a_missing_journal_until_it_is_added(lab: StorageLab) -> None:
     a, _ = lab.machines
     run(a, f"{CREATE}; cp /etc/cluster/cluster.conf new.conf; ccs -f new.conf --addnode 10.1.4.203")
-    a.wait_until("standfast plan new.conf | grep gfs2_jadd")
-    run(a, run(a, "standfast plan new.conf 2>/dev/null | grep -o 'gfs2_jadd.*'"))
-    a.wait_until("standfast plan new.conf >plan || true; grep 'becomes version' plan; ! grep gfs2_jadd plan")
+    a.wait_until("standfast config plan new.conf | grep gfs2_jadd")
+    run(a, run(a, "standfast config plan new.conf 2>/dev/null | grep -o 'gfs2_jadd.*'"))
+    a.wait_until(
+        "standfast config plan new.conf >plan || true; grep 'becomes version' plan; ! grep gfs2_jadd plan"
+    )
 
 
 def test_status_explains_a_blocked_file_system(lab: StorageLab) -> None:

@@ -77,7 +77,7 @@ def test_two_nodes_and_a_witness_need_no_fence_hardware() -> None:
         lab.disconnect_network(one.name)
         two.wait_until(SERVES)
         assert len(list_resets()) == 1
-        print(two.shell("standfast why-fenced vapp1"))
+        print(two.shell("standfast why --node vapp1"))
         lab.reconnect_network(one.name)
         one.wait_until(f"{HAS_WITNESS}; {BOTH_ONLINE}")
 
@@ -89,7 +89,7 @@ def test_two_nodes_and_a_witness_need_no_fence_hardware() -> None:
         lab.reconnect_network(two.name)
         two.wait_until(f"{HAS_WITNESS}; {BOTH_ONLINE}")
 
-        two.shell("standfast down")
+        two.shell("standfast node stop")
         assert two.shell("cat /sys/class/watchdog/watchdog0/state") == "inactive"
         assert len(list_resets()) == 1
 

@@ -12,7 +12,7 @@ from tests.manual.quoted_facts import PLATFORMS, QUOTATION
 
 from standfast.command_line.declaration import Invocation, UsageError, load_command
 from standfast.command_line.dispatch import _CommandLineParser
-from standfast.command_line.table import MAIN_PROGRAM, get_recommended_name, list_subcommands
+from standfast.command_line.table import MAIN_PROGRAM, list_subcommands
 
 _BLOCK = re.compile(r"(?ms)^ *```(\w*)\n(.*?)^ *```$")
 _GENERATED = re.compile(r"(?ms)^<!-- generated: .*?^<!-- end -->$")
@@ -84,7 +84,7 @@ def _is_installed(path: Path) -> bool:
 
 
 def find_invalid_commands(page: Path, text: str) -> Iterator[str]:
-    """Yield the `standfast` commands that do not parse or do not use a primary name.
+    """Yield the `standfast` commands that do not parse.
 
     A command in a code block must be complete. In running text it may omit arguments. Placeholders are in upper case.
     """
@@ -92,7 +92,7 @@ def find_invalid_commands(page: Path, text: str) -> Iterator[str]:
         return
     for line, is_complete in _list_command_lines(_GENERATED.sub("", text)):
         for words in _split_commands(line):
-            if fault := check_command(words, is_complete=is_complete, needs_primary=page != EARLY_BUILDS):
+            if fault := check_command(words, is_complete=is_complete):
                 yield f"{line.strip()}: {fault}"
 
 
@@ -127,7 +127,7 @@ def _split_commands(line: str) -> Iterator[list[str]]:
             yield rest[: end - 1 if rest[end][0] == ">" and rest[end - 1] == "2" else end]
 
 
-def check_command(words: list[str], *, is_complete: bool, needs_primary: bool = True) -> str:
+def check_command(words: list[str], *, is_complete: bool) -> str:
     """Return what is wrong with the arguments of `standfast`, or ""."""
     omitted = [index for index, word in enumerate(words) if re.search(r"^\[|^\.\.\.|…|^COMMAND$", word)]
     words, is_complete = words[: min(omitted, default=len(words))], is_complete and not omitted
@@ -143,8 +143,7 @@ def check_command(words: list[str], *, is_complete: bool, needs_primary: bool = 
         is_omitted = not is_complete and str(error).endswith("requires a value")
         if not is_omitted and not (value and _PLACEHOLDER.search(value[1])):
             return str(error)
-    primary = get_recommended_name(args.command_name)
-    return f'use "{primary}"' if needs_primary and primary != args.command_name else ""
+    return ""
 
 
 RULES = (find_invalid_commands, find_broken_links, find_misplaced_words, find_copied_levels)

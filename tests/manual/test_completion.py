@@ -23,8 +23,8 @@ OFFERED = {
     "standfast service move ": {"web", "data base", "vm:guest"},
     "standfast service move web ": {"vapp1", "vapp2"},
     "standfast service move -m ": {"vapp1", "vapp2"},
-    "standfast move -m vapp1 w": {"web"},
-    "standfast daemon re": {"restart"},
+    "standfast service move -m vapp1 w": {"web"},
+    "standfast node rest": {"restart-daemon"},
     "clusvcadm -r w": {"web"},
     "clusvcadm --j": {"--json"},
     "standfast service unf": {"unfreeze"},
@@ -101,7 +101,7 @@ def test_zsh(share, environ) -> None:
     )
     os.close(terminal)
     begin = f"fpath=({share}/zsh/vendor-completions $fpath); autoload -Uz compinit; compinit -D\n"
-    lines = ("clusvcadm -r we", "standfast service move we", "standfast move we")
+    lines = ("clusvcadm -r we", "standfast service move we")
     typed = "".join(f"{line}\t\x01print -r -- 'offered: '\x05\n" for line in lines) + "exit\n"
     os.write(controller, (begin + typed).encode())
     seen = b""

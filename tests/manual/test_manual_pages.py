@@ -34,7 +34,7 @@ def test_each_command_and_agent_has_a_page(share) -> None:
     scripts = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]
     pages = {page.name for page in share.glob("man/*/*")}
     wanted = {f"{name}.8" for name in scripts} | {f"standfast_{kind}.7" for kind in BUILTIN_AGENTS}
-    assert wanted | {"cluster.conf.5", "standfast-service.8", "standfast-move.8", "standfast-lab.8"} <= pages
+    assert wanted | {"cluster.conf.5", "standfast-service.8", "standfast-lab.8"} <= pages
 
 
 def test_man_finds_no_fault(share) -> None:

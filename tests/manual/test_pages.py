@@ -104,11 +104,11 @@ def test_site_builds_with_every_page_in_its_search_index(tmp_path: Path):
     [
         (find_invalid_commands, "Run `standfast service mvoe web`.", '"mvoe"'),
         (find_invalid_commands, "Run `standfast status --jsno`.", "--jsno"),
-        (find_invalid_commands, "Run `standfast drain NODE`.", 'use "standfast node standby"'),
+        (find_invalid_commands, "Run `standfast drain NODE`.", '"standfast node standby"'),
         (
             find_invalid_commands,
             "```bash\ntrue | sudo standfast move web\n```",
-            'use "standfast service move"',
+            '"standfast service move"',
         ),
         (find_invalid_commands, "```console\n$ standfast service move \\\n  --yes\n```", "missing argument"),
         (find_broken_links, "[a](nowhere.md)", "no such file"),

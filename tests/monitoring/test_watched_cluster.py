@@ -256,7 +256,7 @@ def test_restart_of_the_senders_daemon_repeats_no_event() -> None:
         successor = services[cluster.other(first).name]
         successor.send_signal(signal.SIGSTOP)  # the restart falls between two of its polls
         try:
-            subprocess.run([STANDFAST, "daemon", "restart"], env=first.environment, check=True)
+            subprocess.run([STANDFAST, "node", "restart-daemon"], env=first.environment, check=True)
         finally:
             successor.send_signal(signal.SIGCONT)
         crash_and_await_event("mail")

@@ -1,4 +1,4 @@
-"""`standfast adopt postgresql --replicas` in the lab: what it refuses, and its options."""
+"""`standfast service adopt postgresql --replicas` in the lab: what it refuses, and its options."""
 
 import json
 import re
@@ -18,7 +18,7 @@ from standfast.lab.cluster import Lab, LabOptions, wait_until_ready
 pytestmark = MARKS
 
 ADDRESS, READ_ADDRESS = "10.1.4.150", "10.1.4.151"
-ADOPT = "standfast adopt postgresql --replicas vapp2"
+ADOPT = "standfast service adopt postgresql --replicas vapp2"
 VERSION = postgresql.find_version()  # the lab runs the newest one that is installed
 BINDIR, PARENT = f"/usr/lib/postgresql/{VERSION}/bin", f"/var/lib/postgresql/{VERSION}"
 CONFIG, CONTROL = f"/etc/postgresql/{VERSION}/main", f"pg_ctlcluster {VERSION} main"
@@ -181,11 +181,11 @@ class TestRefusals:
             cluster.run(node, "nft delete table inet filter")
 
     def test_drained_node_is_refused(self, cluster: OcfCluster) -> None:
-        cluster.run("vapp1", "standfast drain vapp1")
+        cluster.run("vapp1", "standfast node standby vapp1 --yes")
         try:
             assert "vapp1 is in standby" in read_refusal(cluster)
         finally:
-            cluster.run("vapp1", "standfast undrain vapp1")
+            cluster.run("vapp1", "standfast node unstandby vapp1 --yes")
 
     def test_program_of_an_ordinary_user_is_not_taken_for_the_server(self, cluster: OcfCluster) -> None:
         script = (
@@ -237,7 +237,7 @@ def test_read_address_follows_the_standby_and_falls_back_to_the_primary() -> Non
         assert "Nothing was changed" in cluster.run("vapp1", adopt)
         assert "different settings" in read_refusal(cluster, f"{ADOPT} --address 10.1.4.152")
 
-        cluster.run("vapp1", "standfast move postgresql vapp2")
+        cluster.run("vapp1", "standfast service move postgresql vapp2")
         wait_for_servers("vapp2|f", "vapp1|t")
         cluster.wait_for(
             lambda: "Failover safe" in cluster.run("vapp1", "standfast replica status"), "the standby"
@@ -301,9 +301,9 @@ def test_former_secondary_that_has_run_as_a_single_server_can_be_adopted() -> No
             "vapp2", f"rm {DATA}/standby.signal", f"{CONTROL} start", f"{SQL} 'create table later ()'"
         )
         cluster.run("vapp1", f"mv {DATA} {DATA}.old")
-        code = json.loads(cluster.run("vapp1", "standfast pair --json"))["code"]
+        code = json.loads(cluster.run("vapp1", "standfast node pair --json"))["code"]
         output = cluster.run(
-            "vapp2", f"standfast adopt postgresql --replicas vapp1 --pair vapp1={code} --yes"
+            "vapp2", f"standfast service adopt postgresql --replicas vapp1 --pair vapp1={code} --yes"
         )
         assert "a failover would lose no acknowledged write" in output
         assert cluster.run("vapp1", f"{SQL} 'select count(*) from later'") == "0"

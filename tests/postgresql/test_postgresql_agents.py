@@ -53,7 +53,7 @@ class Database:
 
     def switch_over(self, primary: str) -> str:
         target = self.wait_for_candidate(primary)
-        self.cluster.run(primary, f"standfast move primary:db {target}")
+        self.cluster.run(primary, f"standfast service move primary:db {target}")
         return target
 
     def wait_until_rejected(self, node: str) -> None:
@@ -72,7 +72,8 @@ class Database:
         def find() -> str | None:
             for node in sorted(self.cluster.find_copies("db") - {primary}):
                 score = (
-                    self.cluster.try_run(primary, f"standfast attribute get master-pg --node {node}") or ""
+                    self.cluster.try_run(primary, f"standfast node attribute get master-pg --node {node}")
+                    or ""
                 )
                 if score.isdigit() and int(score) > 1:
                     return node
@@ -171,7 +172,7 @@ def test_paf_recovers_a_crashed_server_in_place(paf: Database, node: str) -> Non
 
 def test_paf_primary_survives_a_daemon_restart(paf: Database) -> None:
     started = paf.query(ADDRESS, "select pg_postmaster_start_time()")
-    paf.cluster.run("node1", "standfast daemon restart")
+    paf.cluster.run("node1", "standfast node restart-daemon")
     paf.verify("node1")
     assert paf.query(ADDRESS, "select pg_postmaster_start_time()") == started
 

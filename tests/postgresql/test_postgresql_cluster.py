@@ -127,7 +127,7 @@ def test_two_nodes_survive_switchover_crash_node_loss_and_cold_start() -> None:
         cluster.run("node2", f"grep -q 7MB {CONFIG}/postgresql.conf")
         cluster.wait_for(lambda: database.query("node2", "show work_mem") == "7MB", "the new setting")
 
-        cluster.run("node1", "standfast move db node2")
+        cluster.run("node1", "standfast service move db node2")
         assert database.verify() == "node2"
         database.wait_until_safe("node1")
 
@@ -138,7 +138,7 @@ def test_two_nodes_survive_switchover_crash_node_loss_and_cold_start() -> None:
 
         cluster.crash(lost)
         assert database.verify() == survivor
-        assert cluster.try_run(survivor, f"standfast move db {lost}") is None
+        assert cluster.try_run(survivor, f"standfast service move db {lost}") is None
 
         # After a cold start, the outdated copy must wait until the other one can start.
         cluster.power_cycle()
@@ -166,7 +166,7 @@ def test_running_server_is_adopted_on_three_nodes_and_fails_over() -> None:
             cluster.run(node, "mkdir -p /run/sshd", f"setsid {sshd} -De >{key}.{node}.log 2>&1 </dev/null &")
         cluster.start()
         cluster.wait_for(lambda: cluster.try_run("node1", "standfast wait") is not None, "the cluster")
-        adopt = f"standfast adopt postgresql --replicas node2,node3 --address {ADDRESS}"
+        adopt = f"standfast service adopt postgresql --replicas node2,node3 --address {ADDRESS}"
 
         cluster.run(
             "node1",
@@ -208,7 +208,7 @@ def test_promotion_without_progress_yields_to_another_copy() -> None:
         database.start_writer()
         database.wait_until_safe("node1")
         pid = database.query("node2", "select pid from pg_stat_activity where backend_type = 'startup'")
-        assert cluster.try_run("node2", f"kill -STOP {pid}", "standfast move db node2") is None
+        assert cluster.try_run("node2", f"kill -STOP {pid}", "standfast service move db node2") is None
         assert database.verify() == "node1"
         assert "the promotion made no progress" in cluster.lab.place.log("node2").read_text()
         database.wait_until_safe("node1")

@@ -113,7 +113,7 @@ def test_cluster_with_red_hat_paths_switches_over_and_fails_over() -> None:
         cluster.start()
         cluster.wait_for(is_safe, "the standby")
         query("node1", "create table t as select 1 n")
-        cluster.run("node1", "standfast move db node2")
+        cluster.run("node1", "standfast service move db node2")
         cluster.wait_for(lambda: query("node2", "select pg_is_in_recovery()") == "f", "the promotion")
         cluster.wait_for(is_safe, "the standby")
         query("node2", "insert into t values (2)")

@@ -70,7 +70,7 @@ def assert_waiting(trial: DatabaseTrial, node: str, awaited: str) -> None:
 
 
 def restart_daemon(trial: DatabaseTrial, node: str) -> None:
-    result = trial.nodes.run_command(node, "standfast", "daemon", "restart")
+    result = trial.nodes.run_command(node, "standfast", "node", "restart-daemon")
     assert result.returncode == 0, result
 
 
@@ -80,7 +80,7 @@ def signal_startup_process(trial: DatabaseTrial, node: str, name: str) -> None:
 
 
 class DaemonLog:
-    """The lines that a node's daemon logs from now on, whether the lab or `standfast up` has started it."""
+    """The lines that a node's daemon logs from now on, whether the lab or `standfast node start` has started it."""
 
     def __init__(self, trial: DatabaseTrial, node: str) -> None:
         files = (trial.lab.place.log(node), trial.locate_file(node, Path("/var/log/cluster/standfastd.log")))
@@ -150,13 +150,13 @@ def test_switchover_to_a_standby_that_is_not_streaming_is_refused_before_anythin
         trial.block_replication(C)
         trial.run_shell(C, "kill $(pgrep -f '^postgres: walreceiver')")
         trial.await_condition(is_disconnected, "no end of streaming")
-        result = trial.nodes.run_command(A, "standfast", "move", "db", C)
+        result = trial.nodes.run_command(A, "standfast", "service", "move", "db", C)
         assert result.returncode == 239
         assert "not streaming" in result.stderr
 
         await_recovery(trial)
         assert (set(trial.judge.spans), trial.lab.address_events()) == (servers, addresses)
-        assert trial.nodes.run_command(A, "standfast", "move", "db", C).returncode == 0
+        assert trial.nodes.run_command(A, "standfast", "service", "move", "db", C).returncode == 0
         await_recovery(trial)
         assert trial.judge.primary == C
 

@@ -61,14 +61,16 @@ def create_previous_cluster(machines: list[BootedMachine], packages: dict[str, P
         shell(machine, f"dpkg --install /root/previous/*.deb\npg_dropcluster 15 main\n{DEBIAN.install}")
         machine.write(APT, YES)  # permits upgrades
         configure(machine, CONFS[requires].replace('token="3000"', 'token="20000"'))
-        shell(machine, "standfast up --no-wait; systemctl enable --now standfast-ricci")
+        shell(machine, "standfast node start --no-wait; systemctl enable --now standfast-ricci")
     wait_for_cluster(primary, len(machines), PREVIOUS)
     shell(primary, f"sed -i '1i host all postgres samenet trust' {DEBIAN.config}/pg_hba.conf")
     assert query(primary, DEBIAN, "create table t (n serial, at timestamptz default now())") == ""
-    codes = {one.name: json.loads(one.must("standfast", "pair", "--json"))["code"] for one in standbys}
+    codes = {
+        one.name: json.loads(one.must("standfast", "node", "pair", "--json"))["code"] for one in standbys
+    }
     pairs = " ".join(f"--pair {name}={code}" for name, code in codes.items())
     options = f"--replicas {','.join(codes)} --address {ADDRESS} --requires {requires} {pairs}"
-    shell(primary, f"standfast adopt postgresql {options} --yes")
+    shell(primary, f"standfast service adopt postgresql {options} --yes")
     wait_for_status(primary, "Failover safe")
 
 

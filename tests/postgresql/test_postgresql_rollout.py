@@ -28,7 +28,7 @@ def test_rollout_updates_the_standbys_first_and_switches_over_once() -> None:
 
         wait_for_reader()
         # Each standby returns without data, so the next node has to wait for a seed.
-        output = cluster.run("node2", f"standfast rollout --settle 1 -- sh -c 'mv {DATA} {DATA}.old'")
+        output = cluster.run("node2", f"standfast cluster rollout --settle 1 -- sh -c 'mv {DATA} {DATA}.old'")
         print(output)
         assert "The rollout is done: node3, node2, node1." in output
         assert "has not caught up" in output

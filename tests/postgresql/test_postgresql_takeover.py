@@ -141,7 +141,7 @@ def wait_for_row(machine: BootedMachine, layout: Layout, sql: str, row: str) -> 
 
 
 def format_pairing(standby: BootedMachine) -> str:
-    return f"--pair vapp1={json.loads(standby.must('standfast', 'pair', '--json'))['code']}"
+    return f"--pair vapp1={json.loads(standby.must('standfast', 'node', 'pair', '--json'))['code']}"
 
 
 def start_writer(primary: BootedMachine, layout: Layout) -> None:

@@ -21,7 +21,7 @@ from tests.support.waiting import eventually
 pytestmark = MARKS
 
 ADDRESS = "10.77.0.150"
-ADOPT = f"standfast adopt postgresql --replicas vapp2 --address {ADDRESS} --yes"
+ADOPT = f"standfast service adopt postgresql --replicas vapp2 --address {ADDRESS} --yes"
 
 
 class Layout(Struct, frozen=True):
@@ -113,7 +113,7 @@ def open_machines(layout: Layout) -> Iterator[tuple[BootedMachine, BootedMachine
             first, f"{layout.create}\nsed -i '1i host all postgres samenet trust' {layout.config}/pg_hba.conf"
         )
         assert query(first, layout, "create table t as select 1 as n; select pg_reload_conf()") == "t"
-        code = json.loads(second.must("standfast", "pair", "--json"))["code"]
+        code = json.loads(second.must("standfast", "node", "pair", "--json"))["code"]
         eventually(
             lambda: first.run("clustat").stdout.count("rgmanager") == 2,
             what="the cluster",

@@ -49,7 +49,7 @@ class Standfast:
         first, *others = lab.nodes
         eventually(lambda: _has_all_members(lab), what="the cluster")
         for node in others if any(one.is_replicated for one in lab.workloads) else ():
-            code = json.loads(node.must("standfast", "pair", "--json"))["code"]
+            code = json.loads(node.must("standfast", "node", "pair", "--json"))["code"]
             lab.run_script(
                 first, f"echo {code} | {sys.executable} -m standfast.console.nodes.relay pair {node.name}"
             )

@@ -59,23 +59,23 @@ class Causes:
 
     def note_command(self, node: str, text: str) -> None:
         """Record what a command that begins on `node` may cause."""
-        if re.match(r"standfast (down|node stop|daemon restart|node restart-daemon)", text):
+        if re.match(r"standfast node (stop|restart-daemon)", text):
             self.faulty.add(node)  # a restart may miss its grace period, and a cold start fences absent nodes
         elif text.startswith("standfast cluster rotate-key"):
             self.allow_warnings((Check.KEY,), self.nodes)
         elif found := re.match(r"cman_tool kill -n (\S+)", text):
             self.faulty.add(found[1])
             self.blocking.add(found[1])
-        elif found := re.match(r"standfast (?:node )?(un)?(?:drain|standby) (\S+)", text):
+        elif found := re.match(r"standfast node (un)?standby (\S+)", text):
             self.vacated.add(found[2])
             self.standby.discard(found[2])
             self.has_ended_standby |= bool(found[1])
-        elif found := re.match(r"(?:clusvcadm -\w|standfast move|standfast service \w+) (\S+)", text):
+        elif found := re.match(r"(?:clusvcadm -\w|standfast service \w+) (\S+)", text):
             self.services.add(found[1])
 
     def note_success(self, text: str) -> None:
         """Record that a command was acknowledged."""
-        if found := re.match(r"standfast (?:drain|node standby) (\S+)", text):
+        if found := re.match(r"standfast node standby (\S+)", text):
             self.standby |= {found[1]} - self.lost
 
     def allow_warnings(self, checks: Iterable[str], nodes: Collection[str]) -> None:

@@ -107,16 +107,16 @@ def crash_daemon(trial: Trial, rng: Random) -> None:
     if rng.random() < 0.7:
         trial.start_node(node)
     else:
-        _stop_node(trial, rng, node, "standfast down --force")
+        _stop_node(trial, rng, node, "standfast node stop --no-check --force")
 
 
 def restart_daemons(trial: Trial, rng: Random) -> None:
     for node in rng.choice((trial.names, [choose_node(trial, rng)])):
-        trial.start_command(f"daemon {node}", node, "standfast daemon restart")
+        trial.start_command(f"daemon {node}", node, "standfast node restart-daemon")
 
 
 def stop_node(trial: Trial, rng: Random) -> None:
-    _stop_node(trial, rng, choose_node(trial, rng), "standfast down")
+    _stop_node(trial, rng, choose_node(trial, rng), "standfast node stop --no-check")
 
 
 def _stop_node(trial: Trial, rng: Random, node: str, command: str) -> None:

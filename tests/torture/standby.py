@@ -19,7 +19,7 @@ def boot_isolated_standby(trial: Trial, rng: Random) -> None:
     else:
         trial.start_command("drain", node, f"standfast node standby {node} --yes")
     trial.await_answers()
-    trial.start_command(f"daemon {node}", node, "standfast down")
+    trial.start_command(f"daemon {node}", node, "standfast node stop --no-check")
     trial.await_answers()
     trial.log("cut the link")
     trial.nodes.cut_link(*trial.names)

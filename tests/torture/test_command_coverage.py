@@ -7,7 +7,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from standfast.command_line.remote_table import REMOTE_FORMS
-from standfast.command_line.table import get_canonical_name, list_forms, list_subcommands
+from standfast.command_line.table import list_forms, list_subcommands
 from standfast.wire.management.ricci import Right
 
 HERE = Path(__file__).parent
@@ -15,9 +15,10 @@ HERE = Path(__file__).parent
 # By reason. A pattern is about subcommands of `standfast`, or with a leading slash about another program.
 EXCUSES = {
     "it only reads, but needs more than the view permission, or cannot be run remotely": (
-        "history, plan, replay, support, service list, service show, constraint list, domain list, agent *, adopt, "
-        "fence device list, fence disk list, fence why, fence test, config get, names, service logs, "
-        "import *, storage check, storage quorum-disk list, "
+        "report --events, config plan, replay, report --bundle, service list, service show, constraint list, "
+        "constraint domain list, agent *, service adopt, "
+        "fence device list, fence disk list, fence check --file, config get, names, service logs, "
+        "cluster import *, storage check, storage quorum-disk list, "
         "alert list, alert test, /ccs_config_*, /ccs_test, /ccs_tool help, /ccs_tool ls*, "
         "/ccs_tool query, /ccs_tool upgrade, /clufindhostname, /cman_tool wait, /cman_tool status, "
         "/cman_tool nodes, /cman_tool services, node healthcheck list"
@@ -28,17 +29,18 @@ EXCUSES = {
         "/fence_watchdog"
     ),
     "it changes only local files or logging, and nothing on which the cluster decides": (
-        "keygen, pair, alert add, alert remove, alert sync, node debug, /clulog, /cman_tool debug, /ccs_tool create, "
+        "cluster keygen, node pair, "
+        "alert add, alert remove, alert sync, node debug, /clulog, /cman_tool debug, /ccs_tool create, "
         "/ccs_tool add*, /ccs_tool del*"
     ),
     "it sends the same request as a command that is among the operations": (
-        "lock run, leave, constraint set, config declare, config edit, fence device add, fence device remove, /ccs, "
+        "lock run, constraint set, config declare, config edit, fence device add, fence device remove, /ccs, "
         "/fence_node, service create-nfs, fence watchdog *, "
         "/cman_tool join, /cman_tool leave, /cman_tool version, service rename, resource move, node set, "
         "node healthcheck add, node healthcheck set, node healthcheck remove"
     ),
     "it overrides a safety rule, so that the guarantees do not apply": (
-        "service debug-*, fence confirm, quorum expect, /fence_tool, /rg_test, /cman_tool expected, /cman_tool votes"
+        "service debug-*, fence confirm, cluster quorum expect, /fence_tool, /rg_test, /cman_tool expected, /cman_tool votes"
     ),
     "it creates the cluster, which the test does itself; tests/corosync and tests/machines run it": (
         "cluster setup, replica adopt, replica mirror, lab *"
@@ -47,9 +49,9 @@ EXCUSES = {
         "replica restore, replica upgrade, replica declare, replica revert, replica confirm"
     ),
     "it concerns only PostgreSQL's own files; tests/postgresql runs it": "replica set, replica settings",
-    "it needs machines that reboot themselves; tests/corosync runs it": "reboot, rollout",
+    "it needs machines that reboot themselves; tests/corosync runs it": "node reboot, cluster rollout",
     "it needs further links, a quorum server, cluster storage or a boot server, which the test lacks": (
-        "link *, reconfigure, quorum device *, storage *, boot *"
+        "cluster link *, config apply --full-stop, cluster quorum device *, storage *, boot *"
     ),
     "it needs locked services, a non-critical resource or a manual unfencing, which the test does not use": (
         "service unlock, service repair, fence unfence"
@@ -57,16 +59,16 @@ EXCUSES = {
     "it changes no cluster state, and needs a server that can reload; tests/postgresql runs it": "service reload",
     "it is a `service create` or `resource set` that needs IPVS; tests/machines runs it": "balancer *",
     "it only repeats the readiness checks, or accepts a notice": "service check",
-    "it is an `attribute set` that affects only the status and alerts": "problem *",
+    "it is a `node attribute set` that affects only the status and alerts": "problem *",
     "it is a fixed sequence of moves and fencing, with its own verdict": "cluster test",
 }
 
 
 def list_commands(parent: str = "") -> Iterator[str]:
-    """Yield the canonical names of the commands that have no subcommands."""
+    """Yield the names of the commands that have no subcommands."""
     for word in list_subcommands(parent, with_hidden=True):
         name = f"{parent} {word}".strip()
-        yield from list(list_commands(name)) or map(get_canonical_name, (name, *list_forms(name)))
+        yield from list(list_commands(name)) or (name, *list_forms(name))
 
 
 def list_changing_commands() -> set[str]:

@@ -53,7 +53,7 @@ def test_outage_must_have_the_time_and_the_cause_of_the_gap(change: dict[str, ob
 def test_failback_must_name_the_node_that_was_started(started: str, is_accepted: bool) -> None:
     outage = OUTAGE | {"why": "vapp2 is online and can run services"}
     report = {"until_ms": 200_000, "outages": [outage], "unknown": []}
-    injections = [Injection(100.1, "standfast up --no-wait", started)]
+    injections = [Injection(100.1, "standfast node start --no-wait", started)]
     assert (find_mismatch(KILLED, "service:a", report, injections) == "") == is_accepted
 
 

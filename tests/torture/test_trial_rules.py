@@ -93,7 +93,7 @@ def test_impairment_excuses_only_the_fencing_of_its_node(tmp_path: Path, mode: s
 
 def test_end_of_a_standby_excuses_moves_only_in_its_round(tmp_path: Path) -> None:
     trial = create_trial(tmp_path)
-    trial.causes.note_command("vapp1", "standfast undrain vapp2")
+    trial.causes.note_command("vapp1", "standfast node unstandby vapp2")
     judge_lines(trial, "exit vapp1 script1")
     trial.causes.begin_round(time.monotonic())
     with pytest.raises(Violation, match="needless interruption"):

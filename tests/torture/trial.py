@@ -31,7 +31,7 @@ COMMANDS = {  # by flag and permanence: the commands that clear it and set it
     (DISABLED, True): ("standfast service enable", "standfast service disable"),
     (FROZEN, False): ("clusvcadm -U", "clusvcadm -Z"),
     (FROZEN, True): ("standfast service unfreeze", "standfast service freeze"),
-    (DRAINED, True): ("standfast undrain", "standfast drain"),
+    (DRAINED, True): ("standfast node unstandby", "standfast node standby"),
 }
 
 
@@ -252,7 +252,8 @@ class Trial:
         def acknowledge() -> None:
             decision.value, decision.witnesses = value, {node: boot_id}
 
-        self.start_command(subject, node, f"{COMMANDS[flag, permanent][value]} {subject}", acknowledge)
+        command = f"{COMMANDS[flag, permanent][value]} {subject}{' --yes' if flag == DRAINED else ''}"
+        self.start_command(subject, node, command, acknowledge)
 
     def update_services(self, node: str, services: Services, description: str) -> None:
         if "configuration" in self.pending:
@@ -286,4 +287,4 @@ class Trial:
                     self.nodes.lab.operate_daemon(node, DaemonAction.START)
         elif f"daemon {node}" not in self.pending and not self.nodes.find_daemon(node):
             self.workload.record_event("new-daemon", node)
-            self.start_command(f"daemon {node}", node, "standfast up --no-wait")
+            self.start_command(f"daemon {node}", node, "standfast node start --no-wait")

@@ -92,7 +92,7 @@ changes:
   returned: success
   type: list
 plan:
-  description: The effect on each service, as from C(standfast plan --json). Null without a change to a running cluster.
+  description: The effect on each service, as from C(standfast config plan --json). Null unless a running cluster changes.
   returned: success
   type: dict
 """

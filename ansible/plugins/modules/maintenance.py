@@ -9,7 +9,7 @@ module: maintenance
 short_description: Turn maintenance mode on or off
 extends_documentation_fragment: [standfast.ha.common, standfast.ha.common.wait]
 description:
-  - Runs C(standfast maintenance). Run it on one node.
+  - Runs C(standfast cluster maintenance). Run it on one node.
   - Turning it off accepts the differences that the probes find. It fails if a node is absent or a service runs twice.
 options:
   enabled:
@@ -46,7 +46,7 @@ def main():
     module = AnsibleModule(arguments, supports_check_mode=True)
     mode = "on" if module.params["enabled"] else "off"
     options = commands.build_options(module, can_wait=mode == "off", can_force=mode == "off")
-    result = commands.run_standfast(module, "maintenance", mode, "--yes", *options)
+    result = commands.run_standfast(module, "cluster", "maintenance", mode, "--yes", *options)
     description = "\n".join([f"maintenance {mode}", *result["actions"]])
     commands.exit_with_change(module, result["changed"], description, differences=result["differences"])
 

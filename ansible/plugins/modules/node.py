@@ -43,7 +43,7 @@ def main():
     if not facts["is_running"]:
         changes.append("start the node")
         if not module.check_mode:
-            commands.run_standfast(module, "up", "--no-wait", "--engine", "corosync")
+            commands.run_standfast(module, "node", "start", "--no-wait", "--engine", "corosync")
     if not facts["has_conf"] and not module.check_mode:
         for file in files.get("site_files", ()):
             if file["path"] == "etc/cluster/alerts.toml":

@@ -200,7 +200,7 @@ def _describe_lost_quorum(status: Status, absent: Sequence[NodeStatus]) -> Probl
 
 def _add_start_remedy(problem: Problem, node: str) -> Problem:
     remedy = Remedy(RemedyOperation.START_NODE.value, node=node)
-    return replace(problem, remedy=remedy, cure=("standfast", "up"), cure_node=node)
+    return replace(problem, remedy=remedy, cure=("standfast", "node", "start"), cure_node=node)
 
 
 def _assess_node(node: NodeStatus, status: Status, *, has_methods: bool) -> Problem | None:
@@ -240,7 +240,7 @@ def _assess_node(node: NodeStatus, status: Status, *, has_methods: bool) -> Prob
                 state="in standby",
                 cause=node.standby_reason,
                 planned=True,
-                cure=("standfast", "undrain", node.name),
+                cure=("standfast", "node", "unstandby", node.name),
                 remedy=Remedy(RemedyOperation.UNSTANDBY.value, (node.name,)),
             )
         case _:

@@ -45,6 +45,7 @@ from standfast.wire.health import (
 )
 from standfast.wire.legacy.warnings import decode_warning
 from standfast.wire.node_maintenance import index_maintained_services
+from standfast.wire.remedy_names import rename_commands
 from standfast.wire.storage import DATA_KINDS, find_warning_item
 from standfast.wire.storage_overview import describe_locks
 
@@ -255,7 +256,7 @@ def _find_cluster_problems(status: Status) -> Iterator[Problem]:
         if caveat := find_watchdog_caveat(status.storage):
             problem = add_effects(problem, (), (caveat.problem,))
         if status.maintenance.purpose:  # `cluster maintenance off` would be refused
-            cause = f"a change has not finished ({status.maintenance.purpose})"
+            cause = f"a change has not finished ({rename_commands(status.maintenance.purpose)})"
             advice = "wait for it, or repeat its command there if it has failed or was interrupted"
             text = f"{problem.state}: {problem.risk}; {cause}; {advice}"
             problem = replace(problem, text=text, cause=cause, advice=advice, remedy=None)

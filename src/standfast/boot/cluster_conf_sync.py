@@ -44,9 +44,9 @@ DISCARDED_SUFFIX = ".never-in-force"  # suffix of a local edit that the active f
 FULL_STOP_S_MAX = 3600.0
 _RECEIVE = "umask 077; f=/run/standfast/from-boot-server.conf; cat >$f"
 _UPDATE = f"{_RECEIVE} && ccs_tool update $f"
-_FULL_STOP = f"{_RECEIVE} && standfast reconfigure --yes $f"  # the names that every release knows
+_FULL_STOP = f"{_RECEIVE} && standfast config apply --full-stop --yes $f"
 _FULL_STOP_REMEDY = ": stop the cluster on every node"  # a node's remedy, which does not fit a boot server
-_START = ("standfast", "up", "--no-wait")
+_START = ("standfast", "node", "start", "--no-wait")
 _NEWEST = f'cd {paths_under("").versions} && cat "$(ls [0-9]*{VERSION_SUFFIX} | sort -n | tail -n 1)"'
 
 

@@ -25,6 +25,7 @@ from standfast.boot.server.boot_overview import format_rollback_command
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site
 from standfast.boot.stages import FAILED, JOINED, STAGES, describe_boot_loop, is_boot_in_progress, read_boots
+from standfast.command_line.previous_release import convert_standby_query
 from standfast.decoding import UnreadableError
 from standfast.errors import StandfastError
 from standfast.linux.file_replacement import replace_file
@@ -33,6 +34,7 @@ from standfast.linux.waiting import pause
 from standfast.wire.control.protocol import NodeStatus, Status
 from standfast.wire.control.rollout import SETTLE_S, WAIT_S_MAX, Rollout, RolloutPhase, resolve_rollout_state
 from standfast.wire.management import rolling_reboot
+from standfast.wire.protocol_versions import SAFE_DEFAULTS_SINCE
 
 POLL_S = 3.0
 _SEE_STATUS = "For the next step, see: standfast boot status"
@@ -175,7 +177,7 @@ class _NodeReboot(Struct, eq=False):
         if (
             member.drained and rollout.phase is not RolloutPhase.WAITING
         ):  # otherwise the standby is an operator's
-            commands.append(("standfast", "undrain", member.name))
+            commands.append(("standfast", "node", "unstandby", member.name, "--yes"))
         for command in commands:
             if (result := self._run_on_peer(command)).exit_code:
                 raise _make_error(f"cannot cancel the last rollout: {result.error or result.output}")
@@ -205,7 +207,10 @@ class _NodeReboot(Struct, eq=False):
         return True
 
     def _start_rollout(self, status: Status, name: str) -> None:
-        plan = self._run_on_peer(rolling_reboot.build_drain_plan_command(name)).output
+        query = rolling_reboot.build_drain_plan_command(name)
+        if status.protocol < SAFE_DEFAULTS_SINCE:
+            query = convert_standby_query(query)
+        plan = self._run_on_peer(query).output
         if obstacle := rollout_rules.find_interrupted_service(
             status, name, rolling_reboot.parse_drain_plan(plan)
         ):

@@ -1,11 +1,13 @@
 """standfast: the main program. Its subcommands are listed in `command_line/table.py`."""
 
+import os
 import sys
 from collections.abc import Sequence
 from typing import TextIO
 
 from standfast.command_line.declaration import Command, Option
 from standfast.command_line.dispatch import dispatch_command
+from standfast.command_line.previous_release import translate_call
 from standfast.command_line.table import MAIN_PROGRAM
 from standfast.linux.command_wrapper import run_cli_main
 
@@ -13,8 +15,8 @@ VERSION = Option("-V, -v, --version", "Print the installed version and exit")
 Command(
     MAIN_PROGRAM,
     VERSION,
-    description='Run "standfast help <command>" for details. "standfast help --all" also lists the test tools, the '
-    "commands that other programs run, and the command names of earlier releases.",
+    description='Run "standfast help <command>" for details. "standfast help --all" also lists the test tools and '
+    "the commands that other programs run.",
     usage_status=1,
 )
 
@@ -26,6 +28,7 @@ def main(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
 
         out.write(f"{MAIN_PROGRAM} {release()}\n")
         return 0
+    argv = translate_call(argv, os.environ, is_terminal=out.isatty())
     return dispatch_command(MAIN_PROGRAM, argv, out, err, stdin=sys.stdin)
 
 

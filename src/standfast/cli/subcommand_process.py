@@ -9,9 +9,9 @@ from standfast.command_line.table import get_module_name
 from standfast.linux.programs import run_program
 
 
-def run_subcommand_process(word: str, arguments: Sequence[str]) -> str:
+def run_subcommand_process(name: str, arguments: Sequence[str]) -> str:
     """Run a subcommand to completion. Return "" on success, otherwise the error message."""
-    result = run_program([*_build_command(word), *arguments], timeout_s=None)
+    result = run_program([*_build_command(name), *arguments], timeout_s=None)
     if result.returncode == 0:
         return ""
     return (
@@ -21,10 +21,10 @@ def run_subcommand_process(word: str, arguments: Sequence[str]) -> str:
     )
 
 
-def spawn_detached_subcommand(word: str, arguments: Sequence[str]) -> None:
+def spawn_detached_subcommand(name: str, arguments: Sequence[str]) -> None:
     """Start a subcommand in the background, in a new session."""
     subprocess.Popen(
-        [*_build_command(word), *arguments],
+        [*_build_command(name), *arguments],
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
@@ -33,8 +33,8 @@ def spawn_detached_subcommand(word: str, arguments: Sequence[str]) -> None:
     )
 
 
-def _build_command(word: str) -> list[str]:
-    return [sys.executable, "-m", get_module_name(f"standfast {word}"), "--json"]
+def _build_command(name: str) -> list[str]:
+    return [sys.executable, "-m", get_module_name(f"standfast {name}"), "--json"]
 
 
 def _extract_final_error(output: str) -> str:

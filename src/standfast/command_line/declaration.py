@@ -1,19 +1,14 @@
 """Declares a command's options, arguments and help text, and defines what its function receives.
 
 @Command("standfast node standby", Argument("<node>", "The node"), Option("-n, --plan", "Change nothing"))
-def drain_node(args: Invocation) -> int:
+def set_standby(args: Invocation) -> int:
     ...  # reads args.node and args.plan
 """
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TextIO
 
-from standfast.command_line.table import (
-    MAIN_PROGRAM,
-    get_canonical_name,
-    get_module_name,
-    get_recommended_name,
-)
+from standfast.command_line.table import MAIN_PROGRAM, get_module_name
 
 _DECLARED: dict[str, Command] = {}
 
@@ -78,8 +73,8 @@ class Command:
     """Declares a command of the table. As a decorator, it also registers the function that runs the command.
 
     Subcommands inherit the options, `getopt` and `usage_status`. A command with subcommands needs no function; if it has
-    one, that function calls `Invocation.run_subcommand`. Either name of a renamed command may be given: `name` becomes the
-    canonical one, so "standfast config check" inherits nothing from "standfast config".
+    one, that function calls `Invocation.run_subcommand`. A form inherits from the parent of the command that it is
+    a form of.
     """
 
     implicit_options: Sequence[Option] = (HELP,)
@@ -95,13 +90,14 @@ class Command:
         extra_argument_hint: str = "",
         with_arguments: str = "",  # the command that runs in place of this one if there are positional arguments
         getopt: bool = False,  # as in getopt(3), long options may be abbreviated and values may begin with "-"
+        inherits: bool = True,  # False if the parent's options and function do not apply
         usage_status: int = 0,  # by default 2, or 1 with `getopt`
         raw_after: int | None = None,  # options are not recognized after this many positional arguments
         find_implied: Callable[[Sequence[str]], str]
         | None = None,  # the subcommand that these words omit, or ""
     ) -> None:
-        self.name, self.exit_status, self.synopsis = get_canonical_name(name), exit_status, synopsis
-        self.find_implied, self.with_arguments = find_implied, with_arguments
+        self.name, self.exit_status, self.synopsis = name, exit_status, synopsis
+        self.find_implied, self.with_arguments, self.inherits = find_implied, with_arguments, inherits
         self.paragraphs = description.split("\n\n") if description else []
         self.options = [parameter for parameter in parameters if isinstance(parameter, Option)]
         self.arguments = [parameter for parameter in parameters if isinstance(parameter, Argument)]
@@ -117,8 +113,10 @@ class Command:
 
     def list_ancestors_and_self(self) -> list[Command]:
         """Return the commands that this one inherits from, outermost first, and then itself. A program passes nothing on."""
-        parent = self.name.rpartition(" ")[0]
-        return [*(load_command(parent).list_ancestors_and_self() if " " in parent else ()), self]
+        parent = self.name.partition(" --")[0].rpartition(" ")[0]
+        if not self.inherits or " " not in parent:
+            return [self]
+        return [*load_command(parent).list_ancestors_and_self(), self]
 
     def list_options(self) -> list[Option]:
         """Return the command's own and inherited options."""
@@ -129,8 +127,7 @@ class Command:
 
 
 def load_command(name: str) -> Command:
-    """Return the declaration of a command in the table, by any of its names, importing its module if necessary."""
-    name = get_canonical_name(name)
+    """Return the declaration of a command in the table, importing its module if necessary."""
     if name not in _DECLARED:
         __import__(get_module_name(name))
     return _DECLARED[name]
@@ -156,7 +153,7 @@ class Invocation:
 
     @property
     def subcommand(self) -> str:
-        """The last word of the command's canonical name."""
+        """The last word of the command's name."""
         return self.command.name.rpartition(" ")[2]
 
     @property
@@ -165,14 +162,9 @@ class Invocation:
         return self.stdin is not None and self.stdin.isatty() and self.out.isatty()
 
     @property
-    def has_former_name(self) -> bool:
-        """Whether the command was called by a name that has since been renamed or superseded."""
-        return get_recommended_name(self.command_name) != self.command_name
-
-    @property
     def is_for_terminal(self) -> bool:
-        """Whether a person reads the output, which is then free to change. The former command names keep theirs."""
-        return self.out.isatty() and not self.values.get("json") and not self.has_former_name
+        """Whether a person reads the output, which is then free to change."""
+        return self.out.isatty() and not self.values.get("json")
 
     @property
     def is_brief(self) -> bool:

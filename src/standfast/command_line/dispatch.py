@@ -19,14 +19,7 @@ from standfast.command_line.declaration import (
     UsageError,
     load_command,
 )
-from standfast.command_line.table import (
-    MAIN_PROGRAM,
-    find_form,
-    get_canonical_name,
-    get_primary_name,
-    is_subcommand,
-    list_subcommands,
-)
+from standfast.command_line.table import MAIN_PROGRAM, find_form, is_subcommand, list_subcommands
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import run_cli_main
 
@@ -38,11 +31,7 @@ class UnknownCommandError(UsageError):
 
 
 def run_program(name: str) -> int:
-    """Run a command with this process's arguments and streams, and return its exit status.
-
-    A renamed command runs under its former name, because its callers expect that name's behavior.
-    """
-    name = get_canonical_name(name)
+    """Run a command with this process's arguments and streams, and return its exit status."""
     return run_cli_main(
         name, lambda out, err: dispatch_command(name, sys.argv[1:], out, err, stdin=sys.stdin)
     )
@@ -134,7 +123,8 @@ class _CommandLineParser:
 
     @property
     def _is_getopt(self) -> bool:
-        return self._is_getopt_forced or self._args.command.list_ancestors_and_self()[0].getopt
+        commands = self._args.command.list_ancestors_and_self()
+        return self._is_getopt_forced or any(command.getopt for command in commands)
 
     def parse(self) -> bool:
         """Return True if the command can run, or False if its help is to be shown. Raises UsageError."""
@@ -142,13 +132,6 @@ class _CommandLineParser:
         args.values["help"] = False
         errors = self._read_words()
         if args.command.with_arguments and self._positional and not args.help:
-            if (primary := get_primary_name(args.command_name)) != args.command_name:
-                word = self._positional[0]  # a former name keeps refusing it
-                raise (
-                    errors[0]
-                    if errors
-                    else UsageError(f'unexpected argument "{word}"; did you mean "{primary} {word}"?')
-                )
             name, args.command_name = args.command_name, args.command.with_arguments
             self._words, self._positional, self._options = list(reversed(args.argv)), [], []
             errors, args.command_name = self._read_words(), name

@@ -6,11 +6,8 @@ from textwrap import fill
 from standfast.command_line.declaration import HELP, Command, Parameter, load_command
 from standfast.command_line.table import (
     MAIN_PROGRAM,
-    RENAMED,
     SECTIONS,
-    SUPERSEDED,
     UNLISTED_SECTIONS,
-    get_recommended_name,
     get_summary,
     list_forms,
     list_subcommands,
@@ -36,29 +33,18 @@ def render_help(command: Command, name: str = "") -> str:
             (parameter.syntax, parameter.text) for parameter in list_visible_parameters(command)
         ),
         command.exit_status and _wrap_paragraph(f"Exit status: {command.exit_status}") + "\n",
-        *(f"{note}\n" for note in list_name_notes(name)),
         *(render_help(load_command(form), form) for form in list_forms(name)),
     ]
     return "\n".join(block for block in blocks if block)
 
 
-def list_name_notes(name: str) -> list[str]:
-    """Return a sentence that names the primary command, if `name` is a released name."""
-    primary = get_recommended_name(name)
-    return [f'The primary command for this task is "{primary}".'] if primary != name else []
-
-
 def render_unlisted_commands(name: str) -> str:
-    """Return what `help --all` adds: the unlisted commands and released names that belong to a command."""
-    released = {**RENAMED, **{row[0]: row[3] for row in SUPERSEDED}}
+    """Return what `help --all` adds: the unlisted commands that belong to a command."""
     prefix = f"{name} ".removeprefix(f"{MAIN_PROGRAM} ")
     found = {
         title: [(row[0], row[1]) for row in rows if row[0].startswith(prefix) and row[2:]]  # without "lab up"
         for title, rows in UNLISTED_SECTIONS.items()
     }
-    found["Released names, which keep working, and their primary commands"] = sorted(
-        (old, new) for old, new in released.items() if f"{new} ".startswith(prefix)
-    )
     return "".join(f"\n{title}:\n{render_definition_list(rows)}" for title, rows in found.items() if rows)
 
 

@@ -18,13 +18,7 @@ from standfast.command_line.remote_table import (
     RemoteForm,
 )
 from standfast.command_line.suggestions import describe_unknown_command
-from standfast.command_line.table import (
-    MAIN_PROGRAM,
-    find_form,
-    get_canonical_name,
-    is_subcommand,
-    list_subcommands,
-)
+from standfast.command_line.table import MAIN_PROGRAM, find_form, is_subcommand, list_subcommands
 from standfast.conf.redact import is_secret
 from standfast.wire.management.ricci import Right
 
@@ -58,9 +52,7 @@ def authorize_remote_command(words: Sequence[str]) -> RemoteCommand:
             f"a command has at most {ARGUMENTS_MAX} arguments of {ARGUMENT_BYTES_MAX} bytes each, and no NUL"
         )
     name = _find_command_name(words)
-    forms = [
-        form for command, form in REMOTE_FORMS if get_canonical_name(command) == get_canonical_name(name)
-    ]
+    forms = [form for command, form in REMOTE_FORMS if command == name]
     if not forms:
         _refuse_unknown_subcommand(name, words[len(name.split()) :])
         raise RemoteAccessError(
@@ -131,7 +123,7 @@ def _read_command_line(name: str, words: Sequence[str]) -> list[GivenParameter]:
         command, given = read_parameters(words[0], words[1:], is_getopt=words[0] != MAIN_PROGRAM)
     except UsageError as error:
         raise RemoteUsageError(f"{name}: {error}") from error
-    if command.name != get_canonical_name(name):
+    if command.name != name:
         raise RemoteAccessError(f'write the options after "{name}"')
     return given
 

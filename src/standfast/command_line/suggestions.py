@@ -22,14 +22,7 @@ from standfast.command_line.known_guesses import (
     PCS_GROUPS,
     READING_VERBS,
 )
-from standfast.command_line.table import (
-    MAIN_PROGRAM,
-    get_primary_name,
-    get_recommended_name,
-    list_command_names,
-    list_forms,
-    list_subcommands,
-)
+from standfast.command_line.table import MAIN_PROGRAM, list_command_names, list_forms, list_subcommands
 
 LIKENESS_MIN = 0.75  # of 1: accepts two swapped letters in four, but not "before" for "force"
 PREFIXED_LIKENESS_MIN = 0.6  # for an option with the same first two letters
@@ -49,7 +42,7 @@ class _Hint(NamedTuple):
 
 def describe_unknown_command(parent: str, words: Sequence[str]) -> str:
     """Return the error for `words`, the first of which is not a subcommand of `parent`."""
-    group = get_primary_name(parent).partition(" ")[2]
+    group = parent.partition(" ")[2]
     operands = [words[0].lower(), *takewhile(lambda word: not word.startswith("-"), words[1:])]
     error = f'unknown command "{words[0]}"'
     if hint := _find_hint(group, operands):
@@ -65,7 +58,7 @@ def describe_unknown_command(parent: str, words: Sequence[str]) -> str:
 
 def describe_unknown_option(command: Command, name: str, flag: str) -> str:
     """Return the error for an option that `command`, called as `name`, does not have."""
-    if hint := OPTION_HINTS.get(f"{get_primary_name(name).partition(' ')[2]} {flag}"):
+    if hint := OPTION_HINTS.get(f"{name.partition(' ')[2]} {flag}"):
         return f'unknown option "{flag}"; {hint}'
     if command.with_arguments and flag in _list_flags(other := load_command(command.with_arguments)):
         return f'option "{flag}" requires <{other.arguments[0].placeholder}>'
@@ -110,6 +103,8 @@ def _find_hint(group: str, words: Sequence[str]) -> _Hint | None:
             return _find_action(target, [first, *rest[1:]]) if is_related or target == "resource" else None
     if group:
         return _find_action(group, words)
+    if verb == "why":  # as in "why-offline"
+        return _Hint(verb)
     return _look_up("", [first]) or _find_command_by_verb(first, rest)
 
 
@@ -209,7 +204,7 @@ def _find_misspelt_subcommand(parent: str, word: str) -> list[str]:
         names = list_subcommands(parent, with_hidden=with_hidden)
         alike = (name for name in names if name[0] == word[:1] or sorted(name) == sorted(word))
         if found := _find_typo(word, (name for name in alike if len(word) <= len(name) + 2)):
-            return [get_recommended_name(f"{parent} {found[0]}")] if with_hidden else found
+            return found
     return []
 
 

@@ -4,9 +4,6 @@ To add a command, add a row here and decorate its function with `declaration.Com
 command runs. A row without a module is declared in its parent's module. A name that ends in an option, such as
 "report --events", is a form: a command of its own, which that option selects.
 A command runs through the console only if `remote_table.py` lists it.
-
-A renamed command has one declaration and two names. Its released name is the canonical one: it determines what the command
-inherits, and it is the only name that nodes of earlier releases know.
 """
 
 from collections.abc import Mapping, Sequence
@@ -66,13 +63,15 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("node remove", "Remove a node from the running cluster", "standfast.cli.cluster.nodes"),
         ("node replace", "Set up a new machine in the place of a lost node", "standfast.cli.cluster.nodes"),
         ("node set", "Change a node's votes, capacity or static attributes", "standfast.cli.admin.node_settings"),
-        ("node standby", "Move a node's services off and assign no new ones", "standfast.cli.services.drain"),
-        ("node unstandby", "Let a node run services again", "standfast.cli.services.drain"),
+        ("node standby", "Move a node's services off and assign no new ones", "standfast.cli.services.standby"),
+        ("node unstandby", "Let a node run services again", "standfast.cli.services.standby"),
         ("node maintenance", "Stop managing the services of one node", "standfast.cli.services.node_maintenance"),
         ("node maintenance on", "Freeze the node's services, and assign no new ones"),
         ("node maintenance off", "Manage the node's services again"),
-        ("node start", "Start this node or the named ones, and join the cluster", "standfast.node.startstop.up"),
-        ("node stop", "Stop this node or the named ones, after moving their services", "standfast.node.startstop.down"),
+        ("node start", "Start this node or the named ones, and join the cluster",
+         "standfast.node.startstop.start_command"),
+        ("node stop", "Stop this node or the named ones, after moving their services",
+         "standfast.node.startstop.stop_command"),
         ("node reboot", "Move this node's services off, leave the cluster and reboot", "standfast.cli.membership.reboot"),
         ("node restart-daemon", "Restart the daemon; services keep running", "standfast.cli.membership.daemon_restart"),
         ("node debug", "Enable or disable debug logging on this node", "standfast.cli.membership.debug_logging"),
@@ -251,7 +250,7 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("boot follow-config", "Stream cluster.conf to the calling boot server", "standfast.boot.commands.follow_config"),
     ),
 }
-"""The primary commands, grouped as in the help. Only these are named in help texts, completions and messages."""
+"""The commands, grouped as in the help. Only these are named in help texts, completions and messages."""
 
 UNLISTED_SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
     "Testing and debugging": (
@@ -284,47 +283,6 @@ UNLISTED_SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
     ),
 }
 """The commands that only `standfast help --all` lists."""
-
-RENAMED = {
-    "why-fenced": "why --node",
-    "history": "report --events",
-    "support": "report --bundle",
-    "place": "forecast --file",
-    "keygen": "cluster keygen",
-    "maintenance": "cluster maintenance",
-    "rollout": "cluster rollout",
-    "link": "cluster link",
-    "quorum": "cluster quorum",
-    "ports": "cluster ports",
-    "import": "cluster import",
-    "version": "cluster version",
-    "up": "node start",
-    "down": "node stop",
-    "reboot": "node reboot",
-    "daemon restart": "node restart-daemon",
-    "pair": "node pair",
-    "attribute": "node attribute",
-    "move": "service move",
-    "adopt": "service adopt",
-    "domain": "constraint domain",
-    "check": "config check",
-    "plan": "config plan",
-    "apply": "config apply",
-    "reconfigure": "config apply --full-stop",
-    "fence test": "fence check --file",
-    "locks": "lock list",
-}
-"""The primary name of each command that was released under another name. Its subcommands are renamed with it."""
-
-SUPERSEDED: tuple[tuple[str, ...], ...] = (
-    ("why-not", "Explain why a service is not running on a node", "standfast.cli.ledger.why", "why"),
-    ("fence why", "Show a node's pending and last fencing", "standfast.cli.fencing.standfast_fence", "why"),
-    ("drain", "Put nodes in standby", "standfast.cli.services.drain", "node standby"),
-    ("undrain", "Take a node out of standby", "standfast.cli.services.drain", "node unstandby"),
-    ("leave", "Leave the cluster, but keep corosync running", "standfast.cli.membership.leave", "node stop"),
-    ("daemon", "Restart this node's daemon", "standfast.cli.membership.daemon_restart", "node restart-daemon"),
-)
-"""Released commands that keep their own options or output, each with the primary command to use instead."""
 
 _RHCS = "standfast.command_line.rhcs"
 PROGRAMS: tuple[tuple[str, ...], ...] = (
@@ -383,45 +341,27 @@ _ROWS = {
     **{row[0]: row for row in PROGRAMS},
     **{
         f"{MAIN_PROGRAM} {row[0]}": row
-        for rows in (*SECTIONS.values(), *UNLISTED_SECTIONS.values(), SUPERSEDED)
+        for rows in (*SECTIONS.values(), *UNLISTED_SECTIONS.values())
         for row in rows
     },
 }
-_PRIMARY_NAMES = {f"{MAIN_PROGRAM} {old}": f"{MAIN_PROGRAM} {new}" for old, new in RENAMED.items()}
-_CANONICAL_NAMES = {new: old for old, new in _PRIMARY_NAMES.items()}
-
-
-def get_canonical_name(name: str) -> str:
-    """Return the released name of a renamed command, given a full name such as "standfast node start"; otherwise `name`."""
-    return _replace_prefix(name, _CANONICAL_NAMES)
-
-
-def get_primary_name(name: str) -> str:
-    """Return the primary name of a renamed command, given a full name such as "standfast up"; otherwise `name`."""
-    return _replace_prefix(name, _PRIMARY_NAMES)
-
-
-def get_recommended_name(name: str) -> str:
-    """Return the primary command to use in place of a renamed or superseded one; otherwise `name`."""
-    row = _ROWS[primary := get_primary_name(name)]
-    return f"{MAIN_PROGRAM} {row[3]}" if len(row) > 3 else primary
 
 
 def get_summary(name: str) -> str:
-    """Return the one-line summary of a command, given any of its full names."""
-    return _ROWS[get_primary_name(name)][1]
+    """Return the one-line summary of a command, given its full name, such as "standfast node start"."""
+    return _ROWS[name][1]
 
 
 def get_module_name(name: str) -> str:
     """Return the name of the module that declares a command."""
-    row = _ROWS[name := get_primary_name(name)]
+    row = _ROWS[name]
     return row[2] if len(row) > 2 else get_module_name(name.rpartition(" ")[0])
 
 
 def is_subcommand(name: str, word: str) -> bool:
     """Whether `word` selects a subcommand of `name`, listed or not; for "", a program."""
     is_one_word = word[:1].isalpha() and " " not in word
-    return is_one_word and get_primary_name(f"{name} {word}".lstrip()) in _ROWS
+    return is_one_word and f"{name} {word}".lstrip() in _ROWS
 
 
 def find_form(name: str, words: Sequence[str]) -> int | None:
@@ -435,36 +375,25 @@ def find_form(name: str, words: Sequence[str]) -> int | None:
 
 
 def list_command_names() -> list[str]:
-    """Return every name of every subcommand of the main program, primary names first."""
-    primary = [name for name in _ROWS if name.startswith(f"{MAIN_PROGRAM} ")]
-    return list(dict.fromkeys((*primary, *map(get_canonical_name, primary))))
+    """Return the full name of every subcommand of the main program."""
+    return [name for name in _ROWS if name.startswith(f"{MAIN_PROGRAM} ")]
 
 
 def list_forms(name: str) -> list[str]:
     """Return the full names of a command's forms."""
-    return [canonical for canonical in _CANONICAL_NAMES if canonical.startswith(f"{name} --")]
+    return [form for form in _ROWS if form.startswith(f"{name} --")]
 
 
 @cache
 def list_subcommands(name: str, *, with_hidden: bool = False) -> Mapping[str, str]:
     """Return the summaries of a command's direct subcommands, by the last word of their names; for "", the programs.
 
-    `with_hidden` adds the released names and the unlisted commands. The subcommands of those are never hidden.
+    `with_hidden` adds the unlisted commands. The subcommands of those are never hidden.
     """
-    unlisted = (*(row for rows in UNLISTED_SECTIONS.values() for row in rows), *SUPERSEDED)
-    hidden = {*_PRIMARY_NAMES, *(f"{MAIN_PROGRAM} {row[0]}" for row in unlisted)}
-    parents = (name, get_primary_name(name))
+    hidden = {f"{MAIN_PROGRAM} {row[0]}" for rows in UNLISTED_SECTIONS.values() for row in rows}
     return {
-        word: get_summary(listed)
-        for listed in (*_ROWS, *_PRIMARY_NAMES)
+        word: row[1]
+        for listed, row in _ROWS.items()
         for parent, _, word in [listed.rpartition(" ")]
-        if parent in parents and word[0] != "-" and (with_hidden or listed not in hidden or parent in hidden)
+        if parent == name and word[0] != "-" and (with_hidden or listed not in hidden or parent in hidden)
     }
-
-
-def _replace_prefix(name: str, replacements: Mapping[str, str]) -> str:
-    """Replace the longest run of leading words that has a replacement."""
-    prefix = name
-    while prefix and prefix not in replacements:
-        prefix = prefix.rpartition(" ")[0]
-    return replacements.get(prefix, "") + name[len(prefix) :]

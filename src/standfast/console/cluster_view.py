@@ -190,7 +190,7 @@ def _find_missing_status_problems(
                 _build_node_problem(node.name, "node", Severity.DOWN, "has not joined the cluster", cause),
                 kind=ProblemKind.NODE_OFFLINE.value,
                 planned=is_planned,
-                cure=("standfast", "up"),
+                cure=("standfast", "node", "start"),
                 cure_node=node.name,
                 remedy=Remedy(RemedyOperation.START_NODE.value, node=node.name),
             )

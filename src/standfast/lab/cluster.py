@@ -373,7 +373,7 @@ def wait_until_ready(lab: Lab, timeout_s: float = READY_S_MAX) -> str:
 
 def fetch_pairing_code(node: Node) -> str:
     """Return a one-time code for a node's management agent. Raises StandfastError or UnreadableError."""
-    shown = node.run(["standfast", "pair", "--json"], timeout_s=READY_S_MAX)
+    shown = node.run(["standfast", "node", "pair", "--json"], timeout_s=READY_S_MAX)
     if shown.returncode:
         raise StandfastError(f"{node.name}: {shown.stderr.strip()}", code="lab-failed")
     return from_json(shown.stdout, _PairingCode, bytes_max=_STATUS_BYTES_MAX).code

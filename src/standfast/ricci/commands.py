@@ -16,7 +16,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from msgspec import Struct
+from msgspec.structs import replace
 
+from standfast.command_line.previous_release import translate_console_call
 from standfast.command_line.remote_access import (
     RemoteAccessError,
     RemoteCommand,
@@ -24,6 +26,7 @@ from standfast.command_line.remote_access import (
     authorize_remote_command,
     load_remote_commands,
 )
+from standfast.command_line.table import MAIN_PROGRAM
 from standfast.decoding import collapse_to_line
 from standfast.errors import StandfastError
 from standfast.node.control.caller_identity import NAME_CHARS_MAX
@@ -72,6 +75,8 @@ class CommandRunner:
 
     async def start_command(self, call: RunCommand, asker: Requester) -> RunningCommand:
         """Start a command. Raises RefusedCommandError, OSError."""
+        if call.arguments[:1] == (MAIN_PROGRAM,):
+            call = replace(call, arguments=(MAIN_PROGRAM, *translate_console_call(call.arguments[1:])))
         command = _authorize_command(call)
         if self._running >= RUNNING_MAX:
             text = f"{RUNNING_MAX} console commands are already running on this node; try again later"

@@ -216,7 +216,7 @@ def build_initial_store(journal: Journal, now_s: int) -> Store:
 def _start_standfast(_paths: NodePaths, systemd: Systemd, _journal: Journal) -> None:
     _require_pacemaker_masked(systemd)
     if not systemd.is_busy(DAEMON_UNIT):
-        _run_standfast("up", "--maintenance", "--no-wait", "--engine", "corosync")
+        _run_standfast("node", "start", "--maintenance", "--no-wait", "--engine", "corosync")
 
 
 def _adopt_units(_paths: NodePaths, systemd: Systemd, journal: Journal) -> None:
@@ -228,7 +228,7 @@ def _remove_standfast(paths: NodePaths, systemd: Systemd, journal: Journal) -> N
         _require(not paths.cluster_conf.exists(), "Pacemaker is not masked")
         return  # the takeover did not get this far
     if systemd.is_busy(DAEMON_UNIT) or (is_generated_conf(CONF) and systemd.is_busy(COROSYNC_UNIT)):
-        _run_standfast("down", "--keep-services")
+        _run_standfast("node", "stop", "--keep-services")
     # Before Pacemaker can start, so that it never sees promotion scores from before a failover.
     stored, handover = pacemaker_tools.STORED_CIB, journal.handover
     pacemaker_tools.set_maintenance(enabled=True, cib_file=stored)
@@ -337,5 +337,5 @@ def _run_standfast(*arguments: str) -> None:
     command = (str(Path(sys.executable).with_name("standfast")), *arguments)
     result = run_program(command, timeout_s=None)
     if result.returncode:
-        text = f'could not run "standfast {arguments[0]}": {collapse_to_line(result.stderr, 600)}'
+        text = f'could not run "standfast {" ".join(arguments[:2])}": {collapse_to_line(result.stderr, 600)}'
         raise RefusedError(text, code="step-failed")

@@ -6,7 +6,7 @@ earlier release. Rename only what is displayed. Pure.
 
 import re
 
-_FORMER_COMMANDS = (  # the former words, the primary ones, and whether both take the same arguments to the same effect
+_FORMER_COMMANDS = (  # the former words, the primary ones, and whether the former can be run, to the same effect
     ("clusvcadm -c ", "standfast service repair ", True),
     ("clusvcadm -d ", "standfast service disable ", False),
     ("clusvcadm -e ", "standfast service enable ", False),
@@ -18,11 +18,12 @@ _FORMER_COMMANDS = (  # the former words, the primary ones, and whether both tak
     ("fence_node -v ", "standfast fence node ", True),
     ("run: fence_ack_manual ", "run: standfast fence confirm ", False),
     ("or: fence_node ", "or: standfast fence node ", False),
-    ("standfast down", "standfast node stop", True),
-    ("standfast drain ", "standfast node standby ", True),
-    ("standfast maintenance off", "standfast cluster maintenance off", True),
-    ("standfast undrain ", "standfast node unstandby ", True),
-    ("standfast up", "standfast node start", True),
+    ("standfast down", "standfast node stop", False),
+    ("standfast drain ", "standfast node standby ", False),
+    ("standfast import pacemaker", "standfast cluster import pacemaker", False),
+    ("standfast maintenance off", "standfast cluster maintenance off", False),
+    ("standfast undrain ", "standfast node unstandby ", False),
+    ("standfast up", "standfast node start", False),
 )
 PRIMARY_COMMANDS = {old.strip(): new.strip() for old, new, is_equivalent in _FORMER_COMMANDS if is_equivalent}
 """The primary commands that can be run in place of former ones."""

@@ -194,7 +194,7 @@ def test_check_accepts_direct_routing_and_addresses_outside_the_nodes_subnets(
         <ip address="10.10.0.1" prefer_interface="eth0"/></service></rm>
         <clusternodes><clusternode name="{os.uname().nodename}" nodeid="1"/></clusternodes></cluster>""")
     program = str(Path(sys.executable).with_name("standfast"))
-    ended = link.node.run("env", f"STANDFAST_PREFIX={tmp_path}", program, "check", str(file))
+    ended = link.node.run("env", f"STANDFAST_PREFIX={tmp_path}", program, "config", "check", str(file))
     lines = [
         line for line in (ended.stdout + ended.stderr).splitlines() if "[I74]" in line or "[I140]" in line
     ]

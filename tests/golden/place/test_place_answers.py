@@ -1,4 +1,4 @@
-"""standfast place: its answers, byte for byte. REWRITE=1 renews the files."""
+"""standfast forecast --file: its answers, byte for byte. REWRITE=1 renews the files."""
 
 import io
 import json
@@ -27,14 +27,14 @@ COMMANDS: dict[str, tuple[str, ...]] = {
 
 def place(*argv: str) -> tuple[int, str, str]:
     out, err = io.StringIO(), io.StringIO()
-    return dispatch_command("standfast place", argv, out, err), out.getvalue(), err.getvalue()
+    return dispatch_command("standfast forecast --file", argv, out, err), out.getvalue(), err.getvalue()
 
 
 @pytest.mark.parametrize("name", COMMANDS)
 def test_answer_is_as_before(name: str) -> None:
     golden = HERE / f"{name}.txt"
     status, out, err = place(str(HERE / "example.xml"), *COMMANDS[name])
-    command = ("standfast", "place", "example.xml", *COMMANDS[name])
+    command = ("standfast", "forecast", "--file", "example.xml", *COMMANDS[name])
     assert difference(golden, transcript(title_of(golden), command, out=out, err=err, status=status)) == ""
 
 

@@ -1,4 +1,4 @@
-"""standfast ports: its table and its rules, byte for byte, and the real nft takes them. REWRITE=1 renews the files."""
+"""standfast cluster ports: its exact table and rules, which the real nft accepts. REWRITE=1 renews the files."""
 
 import io
 import os
@@ -44,7 +44,7 @@ def ports(example: Path, form: str) -> tuple[int, str, str]:
     with tempfile.NamedTemporaryFile("w", encoding="utf-8") as file:
         file.write(add_addresses(example.read_text(encoding="utf-8")))
         file.flush()
-        status = dispatch_command("standfast ports", [*option, file.name], out, err)
+        status = dispatch_command("standfast cluster ports", [*option, file.name], out, err)
     return status, out.getvalue(), err.getvalue()
 
 
@@ -87,7 +87,11 @@ def test_screen_is_as_before(name: str, form: str) -> None:
     status, out, err = ports(EXAMPLES[name], form)
     option = [] if form == "table" else [f"--{form}"]
     seen = transcript(
-        name.replace("-", " "), ["standfast", "ports", *option, "FILE"], out=out, err=err, status=status
+        name.replace("-", " "),
+        ["standfast", "cluster", "ports", *option, "FILE"],
+        out=out,
+        err=err,
+        status=status,
     )
     assert difference(HERE / f"{name}-{form}.txt", seen) == ""
 

@@ -32,17 +32,21 @@ def test_operating_two_copies_on_three_nodes() -> None:
     with open_ocf_cluster(f'<clone copies="2">{SERVICE}</clone>') as cluster:
         cluster.start()
         expect_copies(cluster, 1, 2)
-        assert "copy:web@node3 is now running" in cluster.run("node1", "standfast move copy:web@node2 node3")
+        assert "copy:web@node3 is now running" in cluster.run(
+            "node1", "standfast service move copy:web@node2 node3"
+        )
         expect_copies(cluster, 1, 3)
-        assert "the clone continues on node1, node2" in cluster.run("node1", "standfast drain node3")
+        assert "the clone continues on node1, node2" in cluster.run(
+            "node1", "standfast node standby node3 --yes"
+        )
         expect_copies(cluster, 1, 2)
-        cluster.run("node1", "standfast undrain node3")
+        cluster.run("node1", "standfast node unstandby node3 --yes")
         expect_copies(cluster, 1, 3)
 
         before = set(list_processes(cluster))
         cluster.run("node2", "clusvcadm -R web")
         assert before & set(list_processes(cluster)) == {""}
-        cluster.run("node2", "standfast rollout --settle 0 -- /bin/true")
+        cluster.run("node2", "standfast cluster rollout --settle 0 -- /bin/true")
         expect_copies(cluster, 1, 3)
 
         cluster.run("node2", "standfast service disable web")
@@ -68,7 +72,7 @@ def test_converting_and_changing_a_clone() -> None:
         survivor = list_processes(cluster)[1]
         edit_config(cluster, "s|sleep 7001|sleep never|")
         cluster.wait_for(lambda: is_explained(cluster, "it will be retried"), "the failure of the first copy")
-        cluster.run("node2", "standfast daemon restart")
+        cluster.run("node2", "standfast node restart-daemon")
         cluster.wait_for(lambda: is_explained(cluster, "copy:web@node1 failed with the new one"), "the pause")
         assert list_processes(cluster) == ["", survivor]
 

@@ -1,4 +1,4 @@
-"""standfast fence test, with an agent that records what it is asked to do."""
+"""standfast fence check --file, with an agent that records what it is asked to do."""
 
 import json
 import subprocess
@@ -43,7 +43,7 @@ def conf(tmp_path: Path) -> Path:
 
 
 def run_test(conf: Path, *options: str) -> subprocess.CompletedProcess[str]:
-    command = (Path(sys.executable).with_name("standfast"), "fence", "test", conf, *options)
+    command = (Path(sys.executable).with_name("standfast"), "fence", "check", "--file", conf, *options)
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 

@@ -98,12 +98,12 @@ def test_migration_whose_daemon_is_killed_is_carried_out_by_the_next_one() -> No
 def test_guest_leaves_a_drained_node_while_it_runs_and_comes_back() -> None:
     with hosts(ANYWHERE, "guest1") as made:
         home = made.host("guest1", boots=1)
-        assert made.command(FIRST, "standfast", "drain", home).returncode == 0
+        assert made.command(FIRST, "standfast", "node", "standby", home, "--yes").returncode == 0
         assert made.host("guest1", boots=1) != home
-        assert made.command(FIRST, "standfast", "undrain", home).returncode == 0
+        assert made.command(FIRST, "standfast", "node", "unstandby", home, "--yes").returncode == 0
         assert made.host("guest1", boots=1) == home
         made.kill_libvirtd(SECOND if home == FIRST else FIRST)
-        failed = made.command(FIRST, "standfast", "drain", home)
+        failed = made.command(FIRST, "standfast", "node", "standby", home, "--yes")
         assert (failed.returncode, f"{GUEST} still runs on {home}" in failed.stdout) == (1, True)
         assert made.host("guest1", boots=1) == home
 
@@ -114,7 +114,7 @@ def test_guest_with_resources_below_it_is_stopped_and_started_when_its_node_is_d
         made.host("guest1", boots=1)
         refused = made.command(FIRST, "clusvcadm", "-M", GUEST, "-m", SECOND)
         assert (refused.returncode, "standfast service move" in refused.stderr) == (248, True)
-        drained = made.command(FIRST, "standfast", "drain", FIRST)
+        drained = made.command(FIRST, "standfast", "node", "standby", FIRST, "--yes")
         assert (drained.returncode, drained.stdout.splitlines()[-1]) == (0, f"{GUEST} runs on {SECOND}")
         assert made.host("guest1", boots=2) == SECOND
 

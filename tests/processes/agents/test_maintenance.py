@@ -36,11 +36,10 @@ def test_manual_changes_are_shown_and_adopted() -> None:
         (other,), (secondary,) = set(cluster.nodes) - {owner}, set(cluster.nodes) - {primary}
         promoted, unpromoted = (cluster.run(node, "cat /run/db") for node in (primary, secondary))
 
-        cluster.run(owner, "standfast maintenance on")
+        cluster.run(owner, "standfast cluster maintenance on")
         assert "maintenance mode" in run_refused(cluster, other, "clusvcadm -r web")
         for node in cluster.nodes:
-            assert "services keep running" in cluster.run(node, "standfast leave")
-            cluster.run(node, "standfast down --keep-services")
+            assert "services are left running" in cluster.run(node, "standfast node stop --keep-services")
         cluster.start()
         wait_until_started(cluster)
         assert "maintenance mode: services are not monitored" in cluster.run(other, "standfast status")
@@ -48,17 +47,19 @@ def test_manual_changes_are_shown_and_adopted() -> None:
         cluster.run(other, ADD)
         cluster.run(secondary, f"echo {promoted} >/run/db")
         assert "is promoted on node1 and node2" in run_refused(
-            cluster, owner, "standfast maintenance off --yes --force"
+            cluster, owner, "standfast cluster maintenance off --yes --force"
         )
         cluster.run(primary, f"echo {unpromoted} >/run/db")
-        assert "runs on several nodes" in run_refused(cluster, owner, "standfast maintenance off --yes")
+        assert "runs on several nodes" in run_refused(
+            cluster, owner, "standfast cluster maintenance off --yes"
+        )
         cluster.run(owner, DELETE)
         assert f"service:web has moved from {owner} to {other}" in run_refused(
-            cluster, owner, "standfast maintenance off"
+            cluster, owner, "standfast cluster maintenance off"
         )
 
         written = cluster.run(secondary, "stat -c %y /run/db")
-        result = json.loads(cluster.run(owner, "standfast maintenance off --yes --json"))
+        result = json.loads(cluster.run(owner, "standfast cluster maintenance off --yes --json"))
         assert [(one["kind"], one["subject"]) for one in result["differences"]] == [
             ("moved", "primary:db"),
             ("moved", "service:web"),
@@ -79,14 +80,14 @@ def test_manual_changes_are_shown_and_adopted() -> None:
         assert cluster.find_primaries("db") == {primary}
         assert [cluster.run(node, "stat -c %y /run/db") for node in cluster.nodes] == written
 
-        cluster.run(owner, "standfast maintenance on")
-        cluster.run(other, "standfast down")
+        cluster.run(owner, "standfast cluster maintenance on")
+        cluster.run(other, "standfast node stop")
         assert f"{other} could not be probed" in run_refused(
-            cluster, owner, "standfast maintenance off --yes"
+            cluster, owner, "standfast cluster maintenance off --yes"
         )
         assert find_address(cluster) == [other]
         assert f"start service:web on {owner}" in cluster.run(
-            owner, "standfast maintenance off --yes --force"
+            owner, "standfast cluster maintenance off --yes --force"
         )
         cluster.wait_for(lambda: "10.1.4.150" in cluster.run(owner, "ip -brief address"), "the failover")
         assert other in cluster.run(owner, "standfast fence history")

@@ -31,7 +31,9 @@ def write_and_replicate(cluster: OcfCluster, key: str, nodes: set[str]) -> str:
     cluster.wait_for(lambda: query(cluster, VIRTUAL_IP, f"set {key} 1") == "OK", f"the write of {key}")
     cluster.wait_for(lambda: all(query(cluster, node, f"get {key}") == "1" for node in nodes), "replication")
     for node in nodes:
-        cluster.wait_for(lambda n=node: cluster.try_run(n, "standfast attribute get master-cache"), "a score")
+        cluster.wait_for(
+            lambda n=node: cluster.try_run(n, "standfast node attribute get master-cache"), "a score"
+        )
     (primary,) = (
         node
         for node in nodes
@@ -57,7 +59,7 @@ def test_redis_keeps_its_data_through_switchover_node_loss_and_cold_start():
             assert "may lose writes" in cluster.run(first, f"! {command} 2>&1")
         assert query(cluster, lost, f"replicaof {first} 6379") == "OK"
         assert write_and_replicate(cluster, "repaired", nodes) == first
-        cluster.run(first, f"standfast move db {lost}")
+        cluster.run(first, f"standfast service move db {lost}")
         assert write_and_replicate(cluster, "switchover", nodes) == lost
 
         cluster.crash(lost)
@@ -65,7 +67,7 @@ def test_redis_keeps_its_data_through_switchover_node_loss_and_cold_start():
 
         # Without the agent's record of the last primary, the cold start would choose the lowest node.
         last = max(nodes - {lost})
-        cluster.run(last, f"standfast move db {last}")
+        cluster.run(last, f"standfast service move db {last}")
         assert write_and_replicate(cluster, "last", nodes - {lost}) == last
         cluster.power_cycle()
         cluster.start()
@@ -78,7 +80,7 @@ def test_redis_keeps_its_data_through_switchover_node_loss_and_cold_start():
         for node in nodes - {last}:
             assert query(cluster, node, f"replicaof {last} 1") == "OK"
         assert query(cluster, VIRTUAL_IP, "set unreplicated 1") == "OK"
-        cluster.run(last, "standfast down")
+        cluster.run(last, "standfast node stop --no-check")
         assert "may lack writes" in cluster.run(lost, "standfast why primary:db")
         cluster.start(last)
         assert write_and_replicate(cluster, "returned", nodes) == last
@@ -90,7 +92,7 @@ def test_redis_keeps_its_data_through_switchover_node_loss_and_cold_start():
 
         for node in nodes - {lost}:
             assert query(cluster, node, f"replicaof {lost} 1") == "OK"
-        cluster.run(lost, "standfast down")
+        cluster.run(lost, "standfast node stop --no-check")
         cluster.run(last, f"! standfast service move db {last}")
         cluster.run(last, f"standfast service move db {last} --force")
         assert write_and_replicate(cluster, "accepted", nodes - {lost}) == last

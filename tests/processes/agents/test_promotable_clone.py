@@ -49,7 +49,7 @@ def test_switchover_failover_and_daemon_exit(cluster: OcfCluster) -> None:
     cluster.wait_for_primary("db", other_than=second)
     assert f"1 of 2 copies running ({first}); primary on {first}" in cluster.run(first, "standfast why db")
     assert f"the copy of service:db on {second} is stopped" in cluster.run(
-        first, f"standfast why-not db {second}"
+        first, f"standfast why db {second}"
     )
     assert "primary:db" in cluster.run(first, "clustat -s db")
 

@@ -67,7 +67,7 @@ def test_seed_switchover_reseed_and_forced_promotion() -> None:
         assert "the disk is busy" in run_refused(cluster, "node1", "service move db node1")
         cluster.run("node1", "rm /run/busy", "standfast service cleanup db --wait")
         wait_for_status(cluster, "node1", "Failover safe")
-        cluster.run("node1", "standfast move db node1")
+        cluster.run("node1", "standfast service move db node1")
         assert cluster.find_primaries("db") == {"node1"}
         wait_for_status(cluster, "node1", "Failover safe")
 
@@ -76,8 +76,8 @@ def test_seed_switchover_reseed_and_forced_promotion() -> None:
 
         cluster.run("node1", "clusvcadm -d copy:db@node2")
         wait_for_status(cluster, "node2", "if node1 fails, the cluster waits for it")
-        run_refused(cluster, "node1", "move db node2")
-        run_refused(cluster, "node1", "move db")
+        run_refused(cluster, "node1", "service move db node2")
+        run_refused(cluster, "node1", "service move db")
         (status,) = json.loads(cluster.run("node1", "standfast replica status --json"))
         assert (status["primary"], status["term"], status["failover"]) == ("node1", 4, "unavailable")
 

@@ -101,7 +101,7 @@ def test_rename_keeps_a_disable_and_a_replacement_warns(cluster: Rig) -> None:
     assert "renamed to service:shop, which stays disabled" in run(node, "service set web name=shop")
     assert node.service("shop").state == "disabled"
     path.write_text(cluster.conf(cluster.service("other")))
-    assert "service:shop is disabled; if a new service" in run(node, f"apply --auto-version {path}")
+    assert "service:shop is disabled; if a new service" in run(node, f"config apply --auto-version {path}")
 
 
 @pytest.mark.long
@@ -173,7 +173,7 @@ def test_changes_during_a_prompt_survive_and_an_interrupt_changes_nothing(cluste
     assert first.conf.read_text() == before
 
     template.write_text(cluster.conf())
-    replacing = start_until_prompt(first, f"apply --auto-version {template}")
+    replacing = start_until_prompt(first, f"config apply --auto-version {template}")
     deleting = start_until_prompt(first, "service delete web")
     run(second, "config set post_fail_delay=7")
     assert "would undo a concurrent change" in finish(replacing, 1, "yes\n")
@@ -216,15 +216,15 @@ def test_command_finds_out_the_result_after_it_has_lost_the_daemon(*, daemon_ret
 
 def test_apply_is_idempotent(cluster: Rig) -> None:
     node, template = cluster.nodes[0], cluster.folder / "template.conf"
-    assert "unchanged" in run(node, f"plan {node.conf}")
-    assert not json.loads(run(node, f"apply --yes --json {node.conf}"))["changed"]
+    assert "unchanged" in run(node, f"config plan {node.conf}")
+    assert not json.loads(run(node, f"config apply --yes --json {node.conf}"))["changed"]
     text = cluster.conf(cluster.service("web") + cluster.service("app"))
     template.write_text(text.replace(' config_version="1"', ""))
-    result = json.loads(run(node, f"apply --auto-version --json --wait {template}"))
+    result = json.loads(run(node, f"config apply --auto-version --json --wait {template}"))
     assert (result["new"], sorted(result["wait"]["running"])) == (2, ["service:app", "service:web"])
-    assert "unchanged" in run(node, f"apply --auto-version {template}")
+    assert "unchanged" in run(node, f"config apply --auto-version {template}")
     template.write_text(cluster.conf(cluster.service("bad", '[ "$1" != start ] || exit 1'), version=3))
-    assert "service:bad is stopped" in run(node, f"apply --yes --wait {template}", 1)
+    assert "service:bad is stopped" in run(node, f"config apply --yes --wait {template}", 1)
 
 
 @pytest.mark.long

@@ -47,7 +47,7 @@ def test_every_node_is_fenced_including_the_one_that_started_the_test(cluster):
             else lambda: node.daemon is None and other.runs("web"),
             within_s=240,
         )
-        assert f"a cluster test is running on {survivor.name}" in run(survivor, "rollout -- true", 1)
+        assert f"a cluster test is running on {survivor.name}" in run(survivor, "cluster rollout -- true", 1)
         victim.boot_id += "-next"
         victim.power_on()
         victim.start()

@@ -1,4 +1,4 @@
-"""`standfast attribute` and the emulated Pacemaker commands, against real daemons."""
+"""`standfast node attribute` and the emulated Pacemaker commands, against real daemons."""
 
 import io
 import re
@@ -26,7 +26,9 @@ def _cluster():
 
 def run_attribute(node, line):
     out = io.StringIO()
-    status = dispatch_command("standfast attribute", shlex.split(line), out, out, environ=node.environment)
+    status = dispatch_command(
+        "standfast node attribute", shlex.split(line), out, out, environ=node.environment
+    )
     return status, out.getvalue().strip()
 
 

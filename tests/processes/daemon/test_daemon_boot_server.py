@@ -106,7 +106,7 @@ class BootServer:
         node = self.cluster.nodes[0]
         file = node.root / "new.conf" if "{}" in command else node.conf
         text = self.cluster.conf(version=version)
-        if "reconfigure" in command:  # it accepts only a change that needs a full stop
+        if "--full-stop" in command:  # it accepts only a change that needs a full stop
             text = text.replace('two_node="1" expected_votes="1"', "")
             text = text.replace("</clusternodes>", '<clusternode name="vapp3" nodeid="3"/></clusternodes>')
         self.proposed[version] = text
@@ -146,13 +146,19 @@ def test_warning_lasts_until_a_boot_server_returns_and_then_changes_wait_for_it(
     with server.serve():
         eventually(lambda: not list_alerts(other))
         assert server.boots_with(2)
-        for version, command in enumerate(("ccs_tool update {}", "standfast reconfigure --yes {}"), 3):
+        for version, command in enumerate(
+            ("ccs_tool update {}", "standfast config apply --full-stop --yes {}"), 3
+        ):
             assert "RAM" not in server.change(version, command)
             assert server.boots_with(version)
 
 
 def test_other_commands_warn_without_a_boot_server(server: BootServer) -> None:
-    commands = ("standfast apply --yes {}", "cman_tool version -r 3", "standfast reconfigure --yes {}")
+    commands = (
+        "standfast config apply --yes {}",
+        "cman_tool version -r 3",
+        "standfast config apply --full-stop --yes {}",
+    )
     for version, command in enumerate(commands, 2):
         assert f"Warning: version {version} of cluster.conf exists only in RAM" in server.change(
             version, command

@@ -49,7 +49,7 @@ def test_update_warns_as_check_does(cluster: Rig, tmp_path: Path, start: str) ->
     text = start + cluster.conf(service, version=2).replace("</fencedevices>", DEVICE)
     file = tmp_path / "new.conf"
     file.write_text(text, newline="\r\n" if start else "\n")
-    found = run(node, "standfast", "check", file)
+    found = run(node, "standfast", "config", "check", file)
     warnings = [line for line in (found.stdout + found.stderr).splitlines() if ": warning: " in line]
     assert "colour" in "".join(warnings)
     assert "ocf.nobody.Nothing" in "".join(warnings)

@@ -24,11 +24,19 @@ def foretold(node: Node, lost: Node) -> dict[str, str | None]:
 
 
 def placed(node: Node, running: dict[str, str | None], lost: Node) -> dict[str, str | None]:
-    """Where `standfast place` has the services of the same file once a node is lost."""
+    """Where `standfast forecast --file` has the services of the same file once a node is lost."""
     online = {owner for owner in ("vapp1", "vapp2", "vapp3") if owner != lost.name}
     pairs = [f"{service}={owner}" for service, owner in running.items()]
     done = run(
-        node, "place", str(node.conf), "--json", "--online", ",".join(online), "--running", ",".join(pairs)
+        node,
+        "forecast",
+        "--file",
+        str(node.conf),
+        "--json",
+        "--online",
+        ",".join(online),
+        "--running",
+        ",".join(pairs),
     )
     assert done.returncode == 0, done.stderr
     return {name: service["target"] for name, service in json.loads(done.stdout)["services"].items()}

@@ -92,7 +92,7 @@ def test_shared_holders_exclude_an_exclusive_request(pair: list[Node]) -> None:
         result = run(two, "lock", "--timeout", "0.2", "db", "--", "echo", "ran")
         assert (result.returncode, result.stdout) == (124, "")
         assert f"held by process {os.getpid()} on vapp1" in result.stderr
-        rows = [line.split() for line in run(two, "locks").stdout.splitlines()]
+        rows = [line.split() for line in run(two, "lock", "list").stdout.splitlines()]
         assert ["db", "shared", "held", "vapp2", str(os.getpid()), str(second.token)] in rows
         assert two.status().locks.held >= 2
         assert two.ask(LeaveCluster(unless_busy=True)).code == "node-busy"
@@ -144,7 +144,7 @@ def test_clients_that_never_read_are_limited_and_leave_room_for_operators() -> N
                 eventually(lambda count=number + 1: len(connect(node).locks()) == count)
         with pytest.raises(ClientError, match="already has 256"):
             connect(node).lock("other")
-        assert len(json.loads(run(node, "locks", "--json").stdout)["locks"]) == CLAIMS_MAX
+        assert len(json.loads(run(node, "lock", "list", "--json").stdout)["locks"]) == CLAIMS_MAX
         stack.close()
         eventually(lambda: not connect(node).locks())
         before = take_token(node, "full")

@@ -1,4 +1,4 @@
-"""`standfast plan` and `standfast apply` on real daemons: what is done is what was said, or nothing."""
+"""`standfast config plan` and `standfast config apply` on real daemons: what is done is what was said, or nothing."""
 
 import subprocess
 import sys
@@ -55,7 +55,7 @@ def test_plan_names_who_is_interrupted_and_apply_does_just_that() -> None:
         changed = web.replace('<script name="web"', '<script name="www"')
         file = written(cluster, cluster.conf(changed + mail + cluster.service("new"), version=2))
 
-        planned = run(first, "plan", file)
+        planned = run(first, "config", "plan", file)
         assert planned.returncode == 0, planned.stderr
         where = owners["web"].name
         assert (
@@ -74,7 +74,7 @@ def test_plan_names_who_is_interrupted_and_apply_does_just_that() -> None:
         (number,) = [
             line.split("--plan ")[1].split()[0] for line in planned.stdout.splitlines() if "--plan" in line
         ]
-        applied = run(first, "apply", "--plan", number, file)
+        applied = run(first, "config", "apply", "--plan", number, file)
         assert (applied.returncode, "error" in applied.stderr) == (0, False), applied.stderr
         eventually(lambda: owners["web"].runs("web") and owners["web"].pid_of("web") != pids["web"])
         eventually(lambda: not owners["old"].runs("old"))
@@ -89,16 +89,16 @@ def test_plan_that_was_overtaken_by_events_is_refused_and_nothing_changes() -> N
         first = cluster.nodes[0]
         cluster.owner("web")
         file = written(cluster, cluster.conf(version=2))
-        planned = run(first, "plan", "--json", file)
+        planned = run(first, "config", "plan", "--json", file)
         number = planned.stdout.split('"id":"')[1].split('"')[0]
         disable = OperateService(operation=Operation.DISABLE, service=ServiceName("service:web"))
         assert isinstance(first.ask(disable), ServiceOperationResult)
 
-        refused = run(first, "apply", "--plan", number, file)
+        refused = run(first, "config", "apply", "--plan", number, file)
         assert refused.returncode == 1
         assert "the cluster state has changed since the plan was made" in refused.stderr
         assert 'config_version="1"' in first.conf.read_text()
-        assert run(first, "apply", "--yes", file).returncode == 0
+        assert run(first, "config", "apply", "--yes", file).returncode == 0
         assert 'config_version="2"' in first.conf.read_text()
 
 
@@ -108,6 +108,7 @@ def test_confirmation_covers_a_newer_plan_only_if_that_interrupts_nothing_more()
             sys.executable,
             "-c",
             STANDFAST,
+            "config",
             "config",
             "apply",
             written(cluster, cluster.conf(version=2)),
@@ -133,13 +134,18 @@ def test_plan_of_a_file_that_cannot_be_taken_says_why() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf())
         first = cluster.nodes[0]
-        same = run(first, "plan", written(cluster, cluster.conf(cluster.service("web"))))
+        same = run(first, "config", "plan", written(cluster, cluster.conf(cluster.service("web"))))
         assert (same.returncode, "raise config_version to 2 or more" in same.stderr) == (1, True)
         broken = run(
-            first, "plan", written(cluster, cluster.conf(version=2).replace('nodeid="2"', 'nodeid="1"'))
+            first,
+            "config",
+            "plan",
+            written(cluster, cluster.conf(version=2).replace('nodeid="2"', 'nodeid="1"')),
         )
         assert (broken.returncode, "has errors; nothing was done" in broken.stderr) == (1, True)
-        fewer = run(first, "plan", written(cluster, cluster.conf(version=2).replace('two_node="1"', "")))
+        fewer = run(
+            first, "config", "plan", written(cluster, cluster.conf(version=2).replace('two_node="1"', ""))
+        )
         assert (fewer.returncode, "two_node" in fewer.stdout) == (1, True)
 
 
@@ -149,7 +155,9 @@ def test_old_version_comes_back_with_a_new_number_and_a_changed_file_is_shown() 
         web = cluster.service("web", attributes='autostart="0"')
         cluster.start(cluster.conf(web))
         first, second = cluster.nodes
-        assert run(first, "apply", "--yes", written(cluster, cluster.conf(version=2))).returncode == 0
+        assert (
+            run(first, "config", "apply", "--yes", written(cluster, cluster.conf(version=2))).returncode == 0
+        )
         back = run(first, "config", "rollback", "--yes", "1")
         assert (back.returncode, back.stderr) == (0, "")
         assert second.conf.read_text() == cluster.conf(web, version=3)
@@ -173,7 +181,7 @@ def test_plan_knows_an_ocf_agent_that_no_configuration_has_named_before() -> Non
     with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         service = '<service name="lamp"><ocf.heartbeat.Dummy name="lamp"/></service>'
-        planned = run(cluster.nodes[0], "plan", written(cluster, cluster.conf(service, version=2)))
+        planned = run(cluster.nodes[0], "config", "plan", written(cluster, cluster.conf(service, version=2)))
         assert "service:lamp: started on vapp1" in planned.stdout, planned.stderr
         assert "there is no agent" not in planned.stdout
 
@@ -187,5 +195,5 @@ def test_plan_promises_nothing_of_an_agent_to_which_ours_has_given_way(tmp_path:
         cluster.start(
             cluster.conf('<service name="web"><nginx name="front"/></service>'), "--agents", str(tmp_path)
         )
-        planned = run(cluster.owner("web"), "plan", written(cluster, cluster.conf(version=2)))
+        planned = run(cluster.owner("web"), "config", "plan", written(cluster, cluster.conf(version=2)))
         assert "nginx:front is stopped by its own agent" in planned.stdout, planned.stdout + planned.stderr

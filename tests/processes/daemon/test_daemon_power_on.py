@@ -22,14 +22,16 @@ def test_interrupted_power_on_is_resumed(tmp_path: Path, ending: str) -> None:
         fencer, victim, witness = cluster.nodes
 
         def explain() -> str:
-            return "".join(run(node, "standfast", "why-fenced", "vapp2").stdout for node in (fencer, witness))
+            return "".join(
+                run(node, "standfast", "why", "--node", "vapp2").stdout for node in (fencer, witness)
+            )
 
         victim.power_off()
         eventually(lambda: not (tmp_path / "fault").exists())
         eventually(lambda: explain().count("switching it on again is not confirmed") == 2)
         assert plugs.asked.count("reboot vapp2") == 1
         if ending == "restart":
-            assert run(fencer, "standfast", "daemon", "restart").returncode == 0
+            assert run(fencer, "standfast", "node", "restart-daemon").returncode == 0
         elif ending == "crash":
             fencer.kill()
             fencer.start()

@@ -59,7 +59,7 @@ def test_missing_script_is_named_before_anything_stops():
             ("service restart web -n", 1),
             ("service move web -n --json", 1),
             ("service ban web --yes", 1),
-            (f"drain {node.name} -n --json", 1),
+            (f"node standby {node.name} -n --json", 1),
             (f"node standby {node.name} --yes", 1),
         ):
             assert "nothing was stopped" in str(run(node, command, status))

@@ -33,7 +33,7 @@ def test_daemon_begins_anew_and_its_services_are_neither_stopped_nor_started() -
         out, err = io.StringIO(), io.StringIO()
         assert (
             dispatch_command(
-                "standfast daemon", ["restart"], out, err, ask=make_daemon_client(owner.environment)
+                "standfast node restart-daemon", [], out, err, ask=make_daemon_client(owner.environment)
             )
             == 0
         ), err.getvalue()

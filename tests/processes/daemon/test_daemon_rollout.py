@@ -1,4 +1,4 @@
-"""`standfast rollout` on real daemons: one node after the other, what stops it, and what does not."""
+"""`standfast cluster rollout` on real daemons: one node after the other, what stops it, and what does not."""
 
 import json
 import os
@@ -64,7 +64,7 @@ def _cluster(three: Rig) -> Rig:
 
 
 def rollout(node: Node, *words: str) -> subprocess.CompletedProcess[str]:
-    command = (*STANDFAST, "rollout", *words)
+    command = (*STANDFAST, "cluster", "rollout", *words)
     return subprocess.run(
         command, capture_output=True, check=False, env=node.environment, text=True, timeout=200
     )
@@ -116,7 +116,7 @@ def test_it_goes_on_when_the_daemon_begins_anew_beside_the_command(cluster: Rig)
     (vapp2.root / "hold").touch()
     assert update(cluster, "--no-wait", "--without", "vapp1,vapp3").returncode == 0
     eventually(lambda: updated(cluster), what="the command")
-    subprocess.run((*STANDFAST, "daemon", "restart"), check=True, env=vapp2.environment)
+    subprocess.run((*STANDFAST, "node", "restart-daemon"), check=True, env=vapp2.environment)
     (vapp2.root / "hold").unlink()
     done = rollout(vapp3)
     assert done.returncode == 0, done.stdout

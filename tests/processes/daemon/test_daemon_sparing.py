@@ -61,45 +61,57 @@ def test_standby_is_refused_and_rollouts_wait_while_a_node_is_needed(cluster: Ri
     assert (refused.returncode, f"{NEEDED}; nothing was changed" in refused.stderr) == (1, True)
     assert run(vapp1, "node", "standby", "vapp2", "--dry-run", "--force").returncode == 0
     assert [one["service"] for one in json.loads(plan.stdout)["objections"]] == ["service:db"]
-    assert json.loads(run(vapp2, "drain", "vapp1", "-n", "--json").stdout)["objections"] == []
-    assert NEEDED in run(vapp1, "rollout", "--plan", "--", "true").stdout
-    allowed = run(vapp1, "rollout", "--plan", "--may-stop", "db", "--", "true")
+    assert json.loads(run(vapp2, "node", "standby", "vapp1", "-n", "--json").stdout)["objections"] == []
+    assert NEEDED in run(vapp1, "cluster", "rollout", "--plan", "--", "true").stdout
+    allowed = run(vapp1, "cluster", "rollout", "--plan", "--may-stop", "db", "--", "true")
     assert (allowed.returncode, NEEDED in allowed.stdout) == (0, False)
 
-    run(vapp1, "rollout", "--no-wait", "--settle", "0", "--without", "vapp1", "--", "touch", str(updated))
+    run(
+        vapp1,
+        "cluster",
+        "rollout",
+        "--no-wait",
+        "--settle",
+        "0",
+        "--without",
+        "vapp1",
+        "--",
+        "touch",
+        str(updated),
+    )
     eventually(lambda: vapp1.ask(GetRollout()).rollout.awaits == NEEDED, what="the rollout to wait")
     assert (updated.exists(), vapp1.sees("vapp2").drained) == (False, False)
     needed.unlink()
-    assert (run(vapp1, "rollout").returncode, updated.exists()) == (0, True)
+    assert (run(vapp1, "cluster", "rollout").returncode, updated.exists()) == (0, True)
 
     needed.touch()
-    night = run(vapp2, "rollout", "--before", "update.service", "--settle", "0", "--limit", "3")
+    night = run(vapp2, "cluster", "rollout", "--before", "update.service", "--settle", "0", "--limit", "3")
     assert (night.returncode, "it has not started" in night.stderr) == (1, True)
 
     warning = "warning: service:db needs this node: the only copy\n"
     reboot.warn_if_node_required(vapp2.environment, said := io.StringIO())
     assert said.getvalue() == warning
-    down = run(vapp2, "down")
+    down = run(vapp2, "node", "stop", "--no-check")
     assert (down.returncode, warning in down.stdout) == (0, True)
 
 
 @pytest.mark.long
 def test_drain_of_a_stopped_rollout_is_lifted_when_the_other_node_dies(cluster: Rig) -> None:
     vapp1, vapp2 = cluster.nodes
-    assert run(vapp1, "rollout", "--", "false").returncode == 1
+    assert run(vapp1, "cluster", "rollout", "--", "false").returncode == 1
     assert vapp1.sees("vapp2").drained
     vapp1.power_off()
     eventually(lambda: vapp2.runs("db"), what="the failover")
     assert not vapp2.sees("vapp2").drained
 
     server = vapp2.pid_of("db")
-    run(vapp2, "rollout", "--continue", "--no-wait")
+    run(vapp2, "cluster", "rollout", "--continue", "--no-wait")
     eventually(
         lambda: "vapp1 is not in" in vapp2.ask(GetRollout()).rollout.awaits, what="the rollout to wait"
     )
     assert (vapp2.runs("db"), vapp2.pid_of("db")) == (True, server)
 
-    run(vapp2, "rollout", "--cancel")
+    run(vapp2, "cluster", "rollout", "--cancel")
     vapp2.ask(DrainNode(nodename="vapp2", drained=True))  # an operator's drain holds
     eventually(lambda: (db := vapp2.service("db")).state == "stopped" and not db.under_way)
     assert vapp2.service("db").because.endswith(
@@ -119,7 +131,7 @@ def test_last_node_to_stop_lists_the_decisions_that_will_be_forgotten() -> None:
         vapp1.ask(OperateService(operation=Operation.STOP, service="service:idle"))
         vapp1.ask(OperateService(operation=Operation.FREEZE, service="service:idle"))
         vapp1.ask(LockServices(locked=True))
-        first, last = run(vapp1, "down"), run(vapp2, "down")
+        first, last = run(vapp1, "node", "stop", "--no-check"), run(vapp2, "node", "stop", "--no-check")
     assert (first.returncode, last.returncode) == (0, 0)
     assert "forgotten" not in first.stdout
     for line in ("forgotten", "service:old is disabled", "service:idle is frozen", "services are locked"):

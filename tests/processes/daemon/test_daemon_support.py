@@ -1,4 +1,4 @@
-"""`standfast support` on real daemons: what all nodes tell, without a password, and who does not answer."""
+"""`standfast report --bundle` on real daemons: what all nodes tell, without a password, and who does not answer."""
 
 import gzip
 import io
@@ -27,7 +27,7 @@ send_daemon_request(LockServices(locked=False), socket_path=sys.argv[1])
 
 def support(node: Node, *words: str, typed: str = "") -> subprocess.CompletedProcess[str]:
     return subprocess.run(
-        [sys.executable, "-c", SUPPORT, "support", *words],
+        [sys.executable, "-c", SUPPORT, "report", "--bundle", *words],
         capture_output=True,
         check=False,
         env=node.environment,

@@ -44,7 +44,7 @@ def test_night_is_explained_on_each_node_and_without_its_daemon() -> None:
         assert status == 0
         assert f"it failed on {broken.name}" in text
         assert "port 80 is taken" in text
-        _, line = told(last, "why-not", "web", broken.name)
+        _, line = told(last, "why", "web", broken.name)
         assert line.startswith(f"service:web is not on {broken.name}: it is as suitable as {runs_on.name}")
         assert "the service failed to start there" in line
 
@@ -62,12 +62,12 @@ def test_night_is_explained_on_each_node_and_without_its_daemon() -> None:
             assert f"because {runs_on.name} was lost" in told(node, "why", "web")[1]
         heard = f"it lost contact with {runs_on.name}"
         eventually(
-            lambda: told(new, "why-fenced", runs_on.name)[1].count(heard) == 2, what="both to tell of it"
+            lambda: told(new, "why", "--node", runs_on.name)[1].count(heard) == 2, what="both to tell of it"
         )
-        fenced = json.loads(told(new, "why-fenced", runs_on.name, "--json")[1])
+        fenced = json.loads(told(new, "why", "--node", runs_on.name, "--json")[1])
         assert fenced["last"]["victim"] == fenced["ledger"]["node"] == runs_on.name
 
         new.end()
         status, text = told(new, "why", "web")
         assert (status, text.startswith("service:web was ")) == (1, True)
-        assert told(new, "why-fenced", runs_on.name)[0] == 1
+        assert told(new, "why", "--node", runs_on.name)[0] == 1

@@ -39,7 +39,7 @@ def test_only_its_own_unfinished_rotation_is_resumed(tmp_path, monkeypatch):
         (broken := other.root / "unreachable").touch()
         assert "repeat this command" in run(node, "cluster rotate-key", 1)
         assert keys[0].read_bytes() != keys[1].read_bytes()
-        assert "has not finished" in run(other, "maintenance off --yes", 1)
+        assert "has not finished" in run(other, "cluster maintenance off --yes", 1)
         summary = " ".join(run(other, "status --summary").split())
         assert f"(rotating the key from {node.name})" in summary
         assert ("repeat its command" in summary, "maintenance off" in summary) == (True, False)
@@ -54,4 +54,4 @@ def test_only_its_own_unfinished_rotation_is_resumed(tmp_path, monkeypatch):
         eventually(lambda: node.status().maintenance)
         assert "another change has not finished" in run(node, "cluster rotate-key", 1)
         assert "cannot hand over" in run(node, f"node remove {other.name} --yes", 1)
-        assert "Maintenance mode is off" in run(node, "maintenance off --yes --force")
+        assert "Maintenance mode is off" in run(node, "cluster maintenance off --yes --force")

@@ -89,7 +89,7 @@ def test_operator_can_neither_edit_nor_test_a_guess(cluster: Rig) -> None:
     for guess in (SECRET, "wrong-password"):
         file.write_text(cluster.nodes[0].conf.read_text().replace(SECRET, guess))
         file.chmod(0o644)
-        lines = (f"plan {file}", f"apply --auto-version -n {file}")
+        lines = (f"config plan {file}", f"config apply --auto-version -n {file}")
         outputs.append([run_as(cluster, OPERATORS, line, 1) for line in lines])
     assert outputs[0] == outputs[1]
 

@@ -52,7 +52,7 @@ def test_ban_survives_a_cold_start_and_expires(cluster):
     assert "nothing was changed" in run(node, ban, 1)
     assert f"is running on {other.name}" in run(node, "service ban web --yes --wait")
     assert not run(node, f"{ban} --json")["changed"]
-    assert "banned" in run(node, f"move web {node.name} --dry-run --yes", 1)
+    assert "banned" in run(node, f"service move web {node.name} --dry-run --yes", 1)
     for one in cluster.nodes:
         one.freeze()
     for one in cluster.nodes:
@@ -61,7 +61,7 @@ def test_ban_survives_a_cold_start_and_expires(cluster):
     cluster.start(node.conf.read_text())
     assert cluster.owner("web") is other
     assert f"banned from {node.name}" in run(other, "status")
-    assert "banned" in run(other, f"why-not web {node.name}")
+    assert "banned" in run(other, f"why web {node.name}")
     assert "remain stopped" in run(node, "service ban web --yes")
     run(node, f"{ban} --for 1s")
     eventually(lambda: node.runs("web"), what="the start after the expiry")
@@ -153,7 +153,7 @@ def test_operator_confirms_a_stop_that_cannot_succeed(cluster):
     assert run(other, "service confirm-stopped web --yes --json")["changed"]
     eventually(lambda: other.runs("web"))
     assert node.calls("web").count("stop") == stops
-    assert f"count service:web as stopped on {node.name}" in run(other, "history")
+    assert f"count service:web as stopped on {node.name}" in run(other, "report --events")
 
 
 @pytest.mark.long
@@ -286,10 +286,7 @@ def answer_on_terminal(node, command, answer):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    ("command", "answer"), [("node stop", b"yes\n"), ("down", b"no\n"), ("leave", b"no\n")]
-)
-def test_only_node_stop_asks_on_a_terminal_and_only_if_it_costs_quorum(command, answer):
+def test_node_stop_asks_on_a_terminal_only_if_it_costs_quorum():
     with rig("a", "b", "c") as cluster:
         cluster.start(cluster.conf(join_s=120))
         first, second, third = cluster.nodes
@@ -298,6 +295,6 @@ def test_only_node_stop_asks_on_a_terminal_and_only_if_it_costs_quorum(command, 
         status, shown = answer_on_terminal(second, "node stop", b"no\n")
         assert (status, "a will lose quorum" in shown, "add --yes" in shown) == (1, True, True)
         assert first.status().quorate
-        status, shown = answer_on_terminal(second, command, answer)
+        status, shown = answer_on_terminal(second, "node stop", b"yes\n")
         assert (status, "a will lose quorum" in shown) == (0, True)
         eventually(lambda: not first.status().quorate)

@@ -54,9 +54,9 @@ def test_services_are_planned_together_and_started_in_an_order_that_works(cluste
 def test_refused_service_is_skipped_and_the_others_move(cluster):
     node = cluster.owner("web")
     other = cluster.other(node)
-    run(node, f"move mail {node.name}")
+    run(node, f"service move mail {node.name}")
     run(node, "service freeze web")
-    output = run(node, f"move web mail {other.name}", 1)
+    output = run(node, f"service move web mail {other.name}", 1)
     run(node, "service unfreeze web")
     assert "service:web is skipped: Failure: Service is frozen" in output
     assert (node.runs("web"), other.runs("mail")) == (True, True)
@@ -95,8 +95,8 @@ def test_changes_are_reported_on_the_other_node_with_user_command_and_old_value(
     commands = {
         f"service ban web {other.name} --for 2h": (f"ban service:web from {other.name} for ", "not banned"),
         "service clear web": (f"clear the ban of service:web from {other.name}", "banned for "),
-        "attribute set site a": (f"set the durable attribute site of {node.name} to 'a'", "not set"),
-        "attribute set site b": (f"set the durable attribute site of {node.name} to 'b'", "'a'"),
+        "node attribute set site a": (f"set the durable attribute site of {node.name} to 'a'", "not set"),
+        "node attribute set site b": (f"set the durable attribute site of {node.name} to 'b'", "'a'"),
         "service restart web": ("restart service:web", f"started on {node.name}"),
     }
     for command in commands:
@@ -111,16 +111,16 @@ def test_changes_are_reported_on_the_other_node_with_user_command_and_old_value(
         assert getpass.getuser() in entry["operator"]
         assert entry["text"].startswith(text)
         assert entry["previous"].startswith(previous)
-    history = run(node, "history")
+    history = run(node, "report --events")
     assert "#ban" not in history
-    assert "standfast attribute set site b; was 'a'" in history
+    assert "standfast node attribute set site b; was 'a'" in history
 
 
 def test_failed_move_shows_the_error_of_the_agent(cluster):
     node = cluster.owner("web")
     other = cluster.other(node)
-    assert f'did you mean "{other.name}"' in run(node, f"move web {other.name[1:]}", 1)
+    assert f'did you mean "{other.name}"' in run(node, f"service move web {other.name[1:]}", 1)
     (other.root / "service-web.fail-start").touch()
-    output = run(node, f"move web {other.name}", 239)
+    output = run(node, f"service move web {other.name}", 239)
     assert "Failed; service running on original owner" in output
     assert "cannot start today" in output

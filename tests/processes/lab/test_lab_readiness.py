@@ -20,8 +20,8 @@ def test_first_request_succeeds_and_commands_appear_under_their_own_names(
         assert node.run(["clustat"]).stdout.count("Online") == 3
         node.run(["ccs", "--incversion"], check=True)
         assert node.run(["standfast", "status", "--help"]).stdout.startswith("usage: standfast status ")
-        lab.node("vapp3").run(["standfast", "down"], timeout_s=60)
-        assert ": standfast down" in node.run(["standfast", "history"]).stdout
+        lab.node("vapp3").run(["standfast", "node", "stop"], timeout_s=60)
+        assert ": standfast node stop" in node.run(["standfast", "report", "--events"]).stdout
         conf.write_text(lab.layout().cluster_conf)
     with Lab(folder):
         assert "no quorum with 1 of 3" in run_lab(folder, "up", "--nodes", "1", "--config", str(conf)).stdout

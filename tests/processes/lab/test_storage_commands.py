@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.lab_logs import report_lab_logs
+from tests.support.leaving import LEAVE
 from tests.support.shared_disks import needs_shared_disks
 from tests.support.waiting import eventually
 
@@ -120,7 +121,7 @@ def test_grow_extends_a_file_system_on_another_node_and_never_shrinks_it(lab: La
 
 
 def test_enabling_requires_every_node(lab: Lab) -> None:
-    shell(lab, "standfast leave", "vapp2")
+    lab.node("vapp2").run(LEAVE, timeout_s=60, check=True)
     try:
         await_members(lab, 1)
         eventually(

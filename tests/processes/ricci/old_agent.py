@@ -56,8 +56,8 @@ class OldAgent:
         return OldClient(self.node.root / "client.pem", port or self.port, address=address)
 
     def code(self) -> str:
-        """Run `standfast pair`, and return the code."""
-        program = [str(Path(sys.executable).with_name("standfast")), "pair", "--json"]
+        """Run `standfast node pair`, and return the code."""
+        program = [str(Path(sys.executable).with_name("standfast")), "node", "pair", "--json"]
         done = subprocess.run(program, env=self.node.environment, capture_output=True, check=True, timeout=60)
         return str(json.loads(done.stdout)["code"])
 

@@ -70,8 +70,8 @@ def operators(node: Node) -> list[str]:
 
 
 def pair(node: Node, *options: str) -> str:
-    """Run `standfast pair`."""
-    program = [str(Path(sys.executable).with_name("standfast")), "pair", *options]
+    """Run `standfast node pair`."""
+    program = [str(Path(sys.executable).with_name("standfast")), "node", "pair", *options]
     return subprocess.run(
         program, env=node.environment, capture_output=True, check=True, text=True, timeout=60
     ).stdout
@@ -217,4 +217,4 @@ def test_strangers_who_say_nothing_keep_no_console_out() -> None:
             strangers.enter_context(socket.create_connection(("127.0.0.1", port)))
         with socket.create_connection(("127.0.0.1", port), timeout=5) as late, suppress(ConnectionResetError):
             assert late.recv(1) == b""
-        assert console.run("standfast", "version")[1] == 0
+        assert console.run("standfast", "cluster", "version")[1] == 0

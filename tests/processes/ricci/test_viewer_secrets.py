@@ -9,7 +9,6 @@ from tests.support.waiting import eventually
 
 from standfast.command_line.declaration import load_command
 from standfast.command_line.remote_table import REMOTE_FORMS
-from standfast.command_line.table import get_primary_name
 from standfast.ricci.commands import CommandRunner, Requester
 from standfast.wire.management.ricci import CommandExited, Right, RunCommand
 
@@ -124,7 +123,7 @@ def cluster() -> Iterator[Rig]:
         node = found.nodes[0]
         eventually(lambda: any("cannot log in" in line.text for line in node.history()), what="the failure")
         assert "Version 2 is active" in run_one(
-            node, "standfast apply --yes -", Right.CONFIG, build_conf(found, 2)
+            node, "standfast config apply --yes -", Right.CONFIG, build_conf(found, 2)
         )
         assert "Failed: " in run_one(node, "standfast fence check", Right.NODE_CMD)
         assert "fence vapp2 success" in run_one(node, "fence_node vapp2", Right.NODE_CMD)
@@ -132,11 +131,8 @@ def cluster() -> Iterator[Rig]:
 
 
 def iter_viewer_command_lines() -> Iterator[list[str]]:
-    """Yield each form, under each name, with only what it requires, and then with its arguments and each option in turn."""
-    both_names = [
-        (one, form) for name, form in REMOTE_FORMS for one in sorted({name, get_primary_name(name)})
-    ]
-    for name, form in both_names:
+    """Yield each form with only what it requires, and then with its arguments and each option in turn."""
+    for name, form in REMOTE_FORMS:
         if form.right is not Right.VIEW:
             continue
         command, start = load_command(name), [*name.split(), *sorted(form.required)]
@@ -163,6 +159,5 @@ def test_viewer_reads_no_secret(cluster: Rig) -> None:
     assert {line for line, text in printed.items() if "usage:" in text or "Traceback" in text} == set()
     assert 'passwd="****"' in printed["standfast config show"]
     assert "passwd=****" in printed["standfast fence check --last"]
-    assert "--password=****" in printed["standfast history"]
-    assert "standfast plan -" not in printed  # A plan would confirm a guessed password.
     assert "--password=****" in printed["standfast report --events"]
+    assert "standfast config plan -" not in printed  # A plan would confirm a guessed password.

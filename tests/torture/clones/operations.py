@@ -51,12 +51,15 @@ def command_service(trial: CloneTrial, rng: Random) -> None:
 def move_service(trial: CloneTrial, rng: Random) -> None:
     name = rng.choice(("db", "db", "db", "app", "app", "batch", "report"))
     others = sorted(set(trial.names) - list_nodes(PRIMARY if name == "db" else name, trial.judge.active))
-    trial.start_command(name, choose_node(trial, rng), f"standfast move {name} {rng.choice([*others, ''])}")
+    trial.start_command(
+        name, choose_node(trial, rng), f"standfast service move {name} {rng.choice([*others, ''])}"
+    )
 
 
 def toggle_drain(trial: CloneTrial, rng: Random) -> None:
     """Drain or undrain any node but the last, on which the marker server can always run."""
-    command = f"standfast {rng.choice(('drain', 'drain', 'undrain'))} {rng.choice(trial.names[:-1])}"
+    verb = rng.choice(("standby", "standby", "unstandby"))
+    command = f"standfast node {verb} {rng.choice(trial.names[:-1])} --yes"
     trial.start_command("drain", choose_node(trial, rng), command)
 
 

@@ -39,7 +39,9 @@ class CloneTrial(Trial):
 
     def write_license(self, asked: str, node: str) -> None:
         self.unconfirmed.add(node)
-        command = f"standfast attribute set {LICENSED} {(LICENSED, node) not in self.lacking:d} --node {node}"
+        command = (
+            f"standfast node attribute set {LICENSED} {(LICENSED, node) not in self.lacking:d} --node {node}"
+        )
         self.start_command(LICENSED, asked, command, lambda: self.unconfirmed.discard(node))
 
 
@@ -130,7 +132,7 @@ def _attend_cluster(trial: CloneTrial, node: str, status: Status, *, releases: b
             trial.start_command(name, node, f"clusvcadm -e {one.name}")
     for one in status.nodes:
         if one.drained and releases:
-            trial.start_command("drain", node, f"standfast undrain {one.name}")
+            trial.start_command("drain", node, f"standfast node unstandby {one.name} --yes")
 
 
 def _apply_decisions(

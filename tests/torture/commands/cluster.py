@@ -18,12 +18,7 @@ WIPE_NODE = """echo '{"type": "remove"}' | standfast node step"""
 def toggle_drain(trial: CommandTrial, rng: Random) -> None:
     drains = trial.list_decided(DRAINED)
     drain = drains[0] if drains else Decision(DRAINED, node=rng.choice(trial.members))
-    commands = (
-        ("standfast undrain", "standfast node unstandby")
-        if drains
-        else ("standfast drain", "standfast node standby")
-    )
-    services.decide(trial, f"{rng.choice(commands)} {drain.node}", drain)
+    services.decide(trial, f"standfast node {'unstandby' if drains else 'standby'} {drain.node}", drain)
 
 
 def restart_daemons(trial: CommandTrial, rng: Random) -> None:
@@ -40,7 +35,9 @@ def restart_daemons(trial: CommandTrial, rng: Random) -> None:
         for node in nodes if is_killed else ():
             trial.nodes.kill_daemon(node)
         for node in nodes:
-            trial.start_command(node, node, "standfast up" if is_killed else "standfast daemon restart")
+            trial.start_command(
+                node, node, "standfast node start" if is_killed else "standfast node restart-daemon"
+            )
 
         def is_back(node: str) -> bool:
             if not is_killed:  # a restart keeps the process ID
@@ -78,14 +75,14 @@ def stop_and_start_node(trial: CommandTrial, rng: Random) -> None:
     with trial.run_step(f"the departure of {node}"):
         if not trial.in_maintenance:
             trial.judge.note_lost_node(node)
-        if not trial.run_command("standfast down", node):
+        if not trial.run_command("standfast node stop --no-check", node):
             return
         trial.away.add(node)
     with trial.run_step(f"the return of {node}"):
         if not trial.in_maintenance:
             trial.judge.note_lost_node(node)
         if trial.in_maintenance or rng.random() < 0.5:
-            trial.require_command("standfast up", node)
+            trial.require_command("standfast node start", node)
         else:
             trial.require_command(WIPE_NODE, node)
             trial.require_command(f"standfast node replace {node} --json --yes")
@@ -119,7 +116,7 @@ def rotate_key(trial: CommandTrial, rng: Random) -> None:
 
 
 def enter_maintenance(trial: CommandTrial, rng: Random) -> None:
-    with trial.run_step("standfast maintenance on") as step:
+    with trial.run_step("standfast cluster maintenance on") as step:
         trial.require_command(step.text)
         trial.in_maintenance = True
 
@@ -134,7 +131,7 @@ def _demote_surplus_primaries(trial: CommandTrial) -> None:
 
 def leave_maintenance(trial: CommandTrial, rng: Random) -> None:
     _demote_surplus_primaries(trial)
-    with trial.run_step("standfast maintenance off") as step:
+    with trial.run_step("standfast cluster maintenance off") as step:
         trial.require_command(f"{step.text} --json --yes")
         trial.in_maintenance = False
 
@@ -142,7 +139,7 @@ def leave_maintenance(trial: CommandTrial, rng: Random) -> None:
 def abandon_leaving(trial: CommandTrial, rng: Random) -> None:
     """Terminate `maintenance off` while its last probe hangs. The mode must stay on."""
     shared = trial.workload.directory
-    with trial.run_step("an abandoned standfast maintenance off"):
+    with trial.run_step("an abandoned standfast cluster maintenance off"):
         if trial.run_command(f"{shared}/abandon-maintenance-off"):
             trial.in_maintenance = False
         trial.watch(MISTAKE_WAIT_S)
@@ -170,7 +167,7 @@ def start_cluster(trial: CommandTrial, rng: Random) -> None:
 
 def _retire_omitted_node(trial: CommandTrial, node: str) -> None:
     """Give the cluster a chance to start the node's services twice, then stop them and confirm that."""
-    if trial.in_maintenance and trial.run_planned("standfast maintenance off"):
+    if trial.in_maintenance and trial.run_planned("standfast cluster maintenance off"):
         trial.in_maintenance = False
     trial.watch(MISTAKE_WAIT_S)
     for service in sorted(name for name, place in trial.judge.active if place == node and name != PRIMARY):

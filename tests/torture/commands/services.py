@@ -94,7 +94,7 @@ def move_by_hand(trial: CommandTrial, rng: Random) -> None:
 
 def move_service(trial: CommandTrial, rng: Random, node: str = "") -> None:
     name = trial.configuration.get_name(choose_service(trial, rng, (PRIMARY, *MOVABLE)))
-    text = f"standfast move {name} {node or rng.choice((*trial.members, ''))}"
+    text = f"standfast service move {name} {node or rng.choice((*trial.members, ''))}"
     with trial.run_step(text):
         trial.run_planned(text, prints_plan=False)
 
@@ -141,17 +141,19 @@ def change_domain(trial: CommandTrial, rng: Random) -> None:
         return
     name, confined = old.get_name("batch"), old._replace(required={**old.required, "batch": nodes})
     if not old.has_domain:
-        text = f"standfast domain add some {' '.join(nodes)} restricted=1"
+        text = f"standfast constraint domain add some {' '.join(nodes)} restricted=1"
         if trial.change_configuration(text, old._replace(has_domain=True)):
             trial.change_configuration(
                 f"standfast service set {name} domain=some", confined._replace(has_domain=True)
             )
     elif "batch" in old.required and rng.random() < 0.5:
-        trial.change_configuration(f"standfast domain set some {' '.join(nodes)}", confined)
+        trial.change_configuration(f"standfast constraint domain set some {' '.join(nodes)}", confined)
     else:
         free = old._replace(required={one: its for one, its in old.required.items() if one != "batch"})
         if trial.change_configuration(f"standfast service set {name} domain=", free):
-            trial.change_configuration("standfast domain remove some", free._replace(has_domain=False))
+            trial.change_configuration(
+                "standfast constraint domain remove some", free._replace(has_domain=False)
+            )
 
 
 def toggle_relation(trial: CommandTrial, rng: Random) -> None:
@@ -264,7 +266,11 @@ def toggle_attribute(trial: CommandTrial, rng: Random) -> None:
     node = (
         lacking[0].node if lacking else rng.choice(sorted(list_nodes("app", trial.judge.up)) or trial.members)
     )
-    command = f"standfast attribute delete {LICENSED}" if lacking else f"standfast attribute set {LICENSED} 0"
+    command = (
+        f"standfast node attribute delete {LICENSED}"
+        if lacking
+        else f"standfast node attribute set {LICENSED} 0"
+    )
     with trial.run_step(f"{command} --node {node}") as step:
         step.disturbed.add("app")
         trial.require_command(step.text)
@@ -303,7 +309,7 @@ def apply_capacity(trial: CommandTrial, rng: Random) -> None:
     )
     trial.unequipped.clear()
     trial.change_configuration(
-        f"standfast apply --auto-version {file}", trial.configuration._replace(policy=policy)
+        f"standfast config apply --auto-version {file}", trial.configuration._replace(policy=policy)
     )
 
 

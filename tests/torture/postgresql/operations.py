@@ -281,11 +281,13 @@ def run_planned_operation(trial: DatabaseTrial, rng: Random) -> None:
     primary, standby, asked = trial.judge.writable, choose_standby(trial, rng), rng.choice(trial.names)
     match rng.choice(("move", "move", "drain", "down", "edit", "edit")):
         case "move":
-            trial.start_command("db", asked, f"standfast move db {rng.choice((standby, ''))}")
+            trial.start_command("db", asked, f"standfast service move db {rng.choice((standby, ''))}")
         case "drain":
-            trial.start_command("drain", asked, f"standfast drain {rng.choice((primary, primary, standby))}")
+            trial.start_command(
+                "drain", asked, f"standfast node standby {rng.choice((primary, primary, standby))} --yes"
+            )
         case "down":
-            trial.start_command(f"daemon {primary}", primary, "standfast down")
+            trial.start_command(f"daemon {primary}", primary, "standfast node stop --no-check")
         case "edit":
             trial.causes.services.add("db")
             trial.update_services(asked, trial.expected.services.edit(rng, len(trial.names)), "edit")

@@ -270,7 +270,7 @@ def _attend_cluster(trial: DatabaseTrial) -> list[str]:
         trial.stopped.clear()
     for one in status.nodes:
         if one.drained:
-            trial.start_command("drain", node, f"standfast undrain {one.name}")
+            trial.start_command("drain", node, f"standfast node unstandby {one.name} --yes")
     if not status.replicas:
         if trial.expected.services is None:
             trial.update_services(node, Settings(trial.workload.variant.replication), "add the database")

@@ -25,13 +25,13 @@ _NODE_FAULT = (
 )
 _CAUSES = {
     r"clusvcadm -[rRd] (\S+)|standfast service disable (\S+)": r"asked to (move|restart|disable) service:{0}\b",
-    r"standfast drain (\S+)": "put {0} in standby",
-    r"standfast undrain (\S+)": "take {0} out of standby",
+    r"standfast node standby (\S+).*": "put {0} in standby",
+    r"standfast node unstandby (\S+).*": "take {0} out of standby",
     r"ccs_tool update \S+/(\d+)\.conf": r"use version {0} |version \d+ to {0}\b",
-    r"standfast down.*": f"let {{0}} leave|^{{0}} left|{_NODE_FAULT}",
-    r"standfast up.*": "^{0} is online",  # a failback
+    r"standfast node stop.*": f"let {{0}} leave|^{{0}} left|{_NODE_FAULT}",
+    r"standfast node start.*": "^{0} is online",  # a failback
     r"cman_tool kill -n (\S+)": f"kill the daemon of {{0}}|{_NODE_FAULT}",
-    r"power (?:off|reboot)|reset|kill daemon|suspend|cut link|standfast daemon restart": _NODE_FAULT,
+    r"power (?:off|reboot)|reset|kill daemon|suspend|cut link|standfast node restart-daemon": _NODE_FAULT,
 }
 
 

@@ -1,5 +1,5 @@
 - name: Issue pairing codes
-  ansible.builtin.command: standfast pair --json
+  ansible.builtin.command: standfast node pair --json
   environment: {PATH: "/opt/standfast/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
   register: _standfast_pairing
   no_log: true

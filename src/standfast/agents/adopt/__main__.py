@@ -50,6 +50,7 @@ _LINE_CHARS_MAX = 1000
     "and what to disable. Nothing is changed, except with --replicas (see: standfast replica adopt --help).",
     exit_status="0 on success, 1 if this node does not meet the requirements, 2 on failure.",
     exclusive=("--unit", "--agent"),
+    inherits=False,
 )
 def main(args: Invocation) -> int:
     """Inspect a server, or check this node against the result from another node."""

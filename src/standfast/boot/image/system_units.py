@@ -46,7 +46,7 @@ _PREPARING = """\
 [Service]
 ExecStartPre=
 ExecStartPre=/bin/sh -c 'test ! -e /etc/cluster/cluster.conf || \
-exec /opt/standfast/bin/python3 -m standfast.node.startstop.up --prepare 2>&1'
+exec /opt/standfast/bin/python3 -m standfast.node.startstop.start_command --prepare 2>&1'
 """
 _STAGES = """\
 [Unit]

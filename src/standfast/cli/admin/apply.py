@@ -47,6 +47,7 @@ _AUTO_VERSION = Option(
     description="Shows which services would be interrupted, and for how long. Nothing is changed.",
     exit_status="0 if the file can be activated without --force or is already active, otherwise 1.",
     getopt=True,
+    inherits=False,
 )
 @Command(
     "standfast config apply",
@@ -65,6 +66,7 @@ _AUTO_VERSION = Option(
     description="Shows the plan and asks for confirmation. If the cluster has changed since then, the plan is refused.\n\n"
     "With --auto-version, it asks only if a service is interrupted, and --json prints a single object.",
     getopt=True,
+    inherits=False,
 )
 def main(args: Invocation, ask: DaemonRequestSender | None = None, see: FactCollector | None = None) -> int:
     """Validate the file, then preview or activate it."""

@@ -43,6 +43,7 @@ class FindingJsonRow(Struct, frozen=True):
     exit_status="0 if the file is valid, 1 for warnings, 2 for errors or a missing file, 3 for a usage error.",
     extra_argument_hint="check one file at a time",
     getopt=True,
+    inherits=False,
     usage_status=3,
 )
 def main(args: Invocation) -> int:

@@ -48,6 +48,7 @@ class ReconfigurePlan(Struct, frozen=True, kw_only=True):
     description="Writes the file to every member, then stops all services and nodes. Use it for changes that corosync "
     'cannot apply at run time. Afterwards, run "standfast node start" on each node.',
     getopt=True,
+    inherits=False,
 )
 def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
     """Show the plan, ask for confirmation and stop the cluster."""

@@ -98,16 +98,6 @@ def _check_devices(args: Invocation, ask: DaemonRequestSender) -> int:
     return 0 if fence_text.is_fencing_ready(report, name) else 1
 
 
-@Command(f"{PROGRAM} why", Argument("<node>"), JSON)
-def _print_explanation(args: Invocation, ask: DaemonRequestSender) -> int:
-    of = fetch_node_fencing(ask, args.node)
-    if args.json:
-        args.out.write(json.encode({"now": of.now, "last": of.last}).decode() + "\n")
-    else:
-        args.out.write(render_fencing_explanation(of))
-    return 0
-
-
 def fetch_node_fencing(ask: DaemonRequestSender, node: str) -> NodeFencingStatus:
     """Fetch a node's fencing state. Raises UnreachableError, or FenceRefusedError for an unknown node."""
     report = _fetch_report(ask, fencing.GetFencing())

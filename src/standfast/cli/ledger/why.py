@@ -132,15 +132,6 @@ class ServiceExplanation(Struct, frozen=True, kw_only=True):
     exit_status=_EXIT_STATUS,
     getopt=True,
 )
-@Command(
-    "standfast why-not",
-    Argument("<service>"),
-    Argument("<node>"),
-    _AT,
-    JSON,
-    exit_status=_EXIT_STATUS,
-    getopt=True,
-)
 def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryContext | None = None) -> int:
     """Explain where a service is, or why it is not on one node."""
     ask = ask or make_daemon_client(args.environ)

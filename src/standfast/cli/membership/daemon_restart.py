@@ -10,7 +10,6 @@ from standfast.operations import daemon_client
 from standfast.wire.control.daemon import DaemonReport, GetDaemon, RestartDaemon
 from standfast.wire.control.protocol import Acknowledged, Answer, Failure, GetStatus, Status
 
-PROGRAM = "standfast daemon"
 ANSWER_S_MAX = 10.0  # longest wait for one answer
 WAIT_S_MAX = 60.0  # longest wait for the services' agents, and then for the new daemon
 PAUSE_S = 0.2
@@ -20,10 +19,11 @@ class _RestartTimeoutError(Exception):
     """A step of the restart timed out."""
 
 
-Command(PROGRAM, getopt=True)
-
-
-@Command(f"{PROGRAM} restart", description='To stop the services as well, use "standfast node stop".')
+@Command(
+    "standfast node restart-daemon",
+    description='To stop the services as well, use "standfast node stop".',
+    getopt=True,
+)
 def main(args: Invocation, ask: daemon_client.DaemonRequestSender | None = None) -> int:
     """Restart the daemon and wait until it is an active member again."""
     ask = ask or daemon_client.make_daemon_client(args.environ)

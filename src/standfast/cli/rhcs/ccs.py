@@ -331,7 +331,7 @@ def _compare_with_active(session: CcsContext) -> Iterator[str]:
 
 def _start_or_stop_node(session: CcsContext, verb: str) -> int:
     """Start or stop this node."""
-    word, boot = {"start": ("up", "enable"), "stop": ("down", "disable")}[verb]
+    options, boot = {"start": ((), "enable"), "stop": (("--no-check",), "disable")}[verb]
     if session.file:
         raise ccs_edits.make_bad_value_error(f"--{verb} applies to this node; omit -f")
     if f"--no{boot}" not in session.options:
@@ -339,7 +339,7 @@ def _start_or_stop_node(session: CcsContext, verb: str) -> int:
             f"{PROGRAM}: startup at boot is unchanged; to change it: systemctl {boot} standfastd\n"
         )
         session.err.flush()
-    return dispatch_command(f"standfast {word}", (), session.out, session.err)
+    return dispatch_command(f"standfast node {verb}", options, session.out, session.err)
 
 
 def _should_show_secrets(session: CcsContext) -> bool:

@@ -177,7 +177,7 @@ def leave_cluster(options: Options, daemon: DaemonClient, out: TextIO, err: Text
                 break
         if not options.has("w"):
             if daemon.has_corosync:
-                daemon.begin("down", (AFTER_LEAVE,))
+                daemon.begin("node stop", (AFTER_LEAVE,))
             return 0
         while True:
             _poll_daemon_exit(daemon, deadline)
@@ -188,7 +188,7 @@ def leave_cluster(options: Options, daemon: DaemonClient, out: TextIO, err: Text
             raise StopError(f"{PROGRAM}: Error leaving cluster: {describe_refusal(error)}") from error
     except StandfastError as error:
         raise StopError(f"{PROGRAM}: Error leaving cluster: {describe_refusal(error)}") from error
-    left = daemon.run("down", (AFTER_LEAVE,)) if daemon.has_corosync else ""
+    left = daemon.run("node stop", (AFTER_LEAVE,)) if daemon.has_corosync else ""
     if left:
         raise StopError(f"{PROGRAM}: left the cluster, but: {left}")
     return 0

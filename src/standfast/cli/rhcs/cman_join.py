@@ -61,7 +61,7 @@ def join_cluster(options: Options, daemon: DaemonClient, conf: str, err: TextIO)
         raise StopError(f"{PROGRAM}: Node is already active")
     name = options.names[0] if options.names else None
     _validate_conf_for_join(options, conf, name, err)
-    reason = daemon.run("up", ("--no-wait", *(("--name", name) if name is not None else ())))
+    reason = daemon.run("node start", ("--no-wait", *(("--name", name) if name is not None else ())))
     if reason:
         raise StopError(f"{PROGRAM}: cannot join: {reason}")
     if options.has("q"):

@@ -16,10 +16,10 @@ from standfast.cli.rollout import machine, unit_turn
 from standfast.cli.rollout.cluster_client import ClusterClient
 from standfast.cli.rollout.follow import follow_rollout, render_outcome, render_rollout_plan
 from standfast.cli.rollout.obstacles import describe_invalid_files
-from standfast.cli.services.drain import render_plan
 from standfast.cli.services.objections import render_warnings
 from standfast.cli.services.operation_runner import FORCE, NEVER_ASKS
 from standfast.cli.services.readiness import refresh_readiness
+from standfast.cli.services.standby import render_plan
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.command_line.known_guesses import ROLLOUT_HINTS
 from standfast.command_line.predicted_losses import require_force

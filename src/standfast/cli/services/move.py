@@ -173,14 +173,8 @@ def _show_result(ask: DaemonRequestSender, args: Invocation, plan: ControlPlan, 
     (answer,) = result.answers
     if args.json:
         args.print_line(json.encode(answer).decode())
-    is_released_name = args.has_former_name  # its messages are those of clusvcadm
     is_explained = args.is_for_terminal and not is_success(answer)
-    status = show_answer(
-        "clusvcadm" if is_released_name else args.command_name,
-        step.request,
-        answer,
-        (out, out if is_explained else args.err),
-    )
+    status = show_answer(args.command_name, step.request, answer, (out, out if is_explained else args.err))
     if is_explained and answer.code is not Code.NO_SERVICE:
         advice = "" if plan.moves or answer.code is Code.FROZEN else _find_advice(args, ask, step)
         args.print_error(advice or replace_unprintable(step.summarize(answer)))
@@ -192,8 +186,6 @@ def _show_result(ask: DaemonRequestSender, args: Invocation, plan: ControlPlan, 
     )
     if answer.code is Code.SUCCESS and answer.text and is_elsewhere:
         args.print_error(replace_unprintable(answer.text))
-    if is_released_name:
-        return status
     if answer.code is Code.FROZEN and not args.is_brief:
         current = extract_status(ask(GetStatus(local=True), timeout_s=STATUS_S_MAX))
         args.print_error(f"unfreeze it first with: {find_unfreeze_command(current, step.service)}")

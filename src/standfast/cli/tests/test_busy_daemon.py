@@ -34,14 +34,13 @@ COMMANDS = (
     "ccs --sync --activate",
     "ccs_tool update {conf}",
     "standfast status",
-    "standfast history",
+    "standfast report --events",
     "standfast fence check",
     "standfast why web",
-    "standfast move web",
-    "standfast drain n1",
-    "standfast leave",
-    "standfast daemon restart",
-    "standfast plan {conf}",
+    "standfast service move web",
+    "standfast node standby n1",
+    "standfast node restart-daemon",
+    "standfast config plan {conf}",
     "standfast config rollback 1",
 )
 
@@ -75,6 +74,7 @@ def test_new_daemon_that_is_too_busy_to_say_what_runs_there_is_told() -> None:
     answers: Iterator[Answer] = iter((started(0), Acknowledged(), STATUS, started(1), BUSY))
     out, err = io.StringIO(), io.StringIO()
     assert (
-        dispatch_command("standfast daemon", ["restart"], out, err, ask=lambda *_, **__: next(answers)) == 1
+        dispatch_command("standfast node restart-daemon", [], out, err, ask=lambda *_, **__: next(answers))
+        == 1
     )
-    assert (out.getvalue(), err.getvalue()) == ("", f"standfast daemon restart: {BUSY.text}\n")
+    assert (out.getvalue(), err.getvalue()) == ("", f"standfast node restart-daemon: {BUSY.text}\n")

@@ -1,4 +1,4 @@
-"""standfast drain, undrain and move: what they ask, what they say, and when they are done."""
+"""standfast node standby, node unstandby and service move: what they ask, what they say, and when they are done."""
 
 import io
 
@@ -36,9 +36,10 @@ AWAY = Moves(
 )
 
 
-def drained(daemon: Answers, *argv: str, word: str = "drain") -> tuple[int, str, str]:
+def drained(daemon: Answers, *argv: str, word: str = "standby") -> tuple[int, str, str]:
     out, err = io.StringIO(), io.StringIO()
-    return dispatch_command(f"standfast {word}", argv, out, err, ask=daemon), out.getvalue(), err.getvalue()
+    status = dispatch_command(f"standfast node {word}", (*argv, "--yes"), out, err, ask=daemon)
+    return status, out.getvalue(), err.getvalue()
 
 
 def test_node_is_drained_with_a_plan_first_and_each_service_told() -> None:
@@ -113,17 +114,15 @@ def test_service_that_is_configured_no_more_is_not_waited_for() -> None:
 
 def test_plan_alone_does_nothing() -> None:
     daemon = Answers(Moves(()), STATUS)
-    assert drained(daemon, "-n", "vapp1", word="undrain")[1] == (
-        "vapp1 can run services again; no service will move\n"
-    )
+    assert drained(daemon, "-n", "vapp1", word="unstandby")[1] == "unchanged\n"
     assert daemon.asked == [DrainNode(nodename="vapp1", drained=False, plan=True), GetStatus()]
 
 
 @pytest.mark.parametrize(
     ("answer", "said"),
     [
-        (Failure(code="node-unknown", text="there is no node"), "standfast drain: there is no node\n"),
-        (UnreachableError("/x: nobody", code="daemon-down"), "standfast drain: /x: nobody\n"),
+        (Failure(code="node-unknown", text="there is no node"), "standfast node standby: there is no node\n"),
+        (UnreachableError("/x: nobody", code="daemon-down"), "standfast node standby: /x: nobody\n"),
     ],
 )
 def test_drain_that_cannot_be_is_told(answer: Answer | BaseException, said: str) -> None:
@@ -139,7 +138,7 @@ def test_service_is_moved_as_by_clusvcadm() -> None:
         )
     )
     daemon = Answers(STATUS, STATUS, plan, ServiceOperationResult(code=Code.SUCCESS, owner="vapp2"))
-    assert dispatch_command("standfast move", ["VirtualHTTP", "vapp2"], out, err, ask=daemon) == 0
+    assert dispatch_command("standfast service move", ["VirtualHTTP", "vapp2"], out, err, ask=daemon) == 0
     assert out.getvalue().splitlines() == [
         "service:VirtualHTTP: vapp1 -> vapp2",
         "service:mail: vapp1: it is stopped",
@@ -165,7 +164,10 @@ def test_service_is_moved_as_by_clusvcadm() -> None:
 def test_plan_of_a_move_does_nothing(answer: Answer | BaseException, status: int, said: str) -> None:
     out = io.StringIO()
     daemon = Answers(STATUS, STATUS, answer)
-    assert dispatch_command("standfast move", ["VirtualHTTP", "vapp2", "-n"], out, out, ask=daemon) == status
+    assert (
+        dispatch_command("standfast service move", ["VirtualHTTP", "vapp2", "-n"], out, out, ask=daemon)
+        == status
+    )
     assert out.getvalue().endswith(said)
     assert daemon.asked[2:] == [PlanOperation(operation=Operation.RELOCATE, service=HTTP, target="vapp2")]
 
@@ -199,7 +201,11 @@ def test_virtual_machine_is_moved_while_it_runs(target: str | None) -> None:
     )
     assert (
         dispatch_command(
-            "standfast move", ["vm:guest1", *([target] if target else [])], out, io.StringIO(), ask=daemon
+            "standfast service move",
+            ["vm:guest1", *([target] if target else [])],
+            out,
+            io.StringIO(),
+            ask=daemon,
         )
         == 0
     )
@@ -227,7 +233,9 @@ def test_service_that_is_there_already_is_left_alone(options: tuple[str, ...], s
     out = io.StringIO()
     daemon = Answers(STATUS, STATUS)
     assert (
-        dispatch_command("standfast move", ["VirtualHTTP", "vapp1", *options], out, io.StringIO(), ask=daemon)
+        dispatch_command(
+            "standfast service move", ["VirtualHTTP", "vapp1", *options], out, io.StringIO(), ask=daemon
+        )
         == 0
     )
     assert (out.getvalue(), daemon.asked) == (said, [GetStatus(local=True)] * 2)
@@ -236,7 +244,7 @@ def test_service_that_is_there_already_is_left_alone(options: tuple[str, ...], s
 @pytest.mark.parametrize("argv", [(), ("-y",)])
 def test_wrong_command_lines_are_answered_with_the_usage(argv: tuple[str, ...]) -> None:
     drained_status, _, said = drained(Answers(), *argv)
-    assert (drained_status, "usage: standfast drain" in said) == (1, True)
+    assert (drained_status, "usage: standfast node standby" in said) == (2, True)
 
 
 @pytest.mark.parametrize("target", ["vapp2", "vapp3"])

@@ -163,8 +163,7 @@ def test_clustat_shows_what_the_daemon_says(
         ("clustat", (), 1, "Could not connect to CMAN: No such file or directory"),
         ("clusvcadm", ("-e", "web"), 1, "Could not connect to cluster service"),
         ("fence_ack_manual", ("-O", "vapp2"), 1, "fence_ack_manual: "),
-        ("standfast", ("history",), 1, "standfast history: "),
-        ("standfast", ("leave",), 1, "standfast leave: "),
+        ("standfast", ("report", "--events"), 1, "standfast report --events: "),
     ],
 )
 def test_command_without_a_daemon_says_what_to_do(

@@ -147,8 +147,8 @@ def test_neither_check_nor_doctor_nor_ports_print_a_secret(
 
     said = io.StringIO()
     for options in ((), ("--json",)):
-        dispatch_command("standfast check", options, said, said)
-        dispatch_command("standfast ports", options, said, said)
+        dispatch_command("standfast config check", options, said, said)
+        dispatch_command("standfast cluster ports", options, said, said)
         dispatch_command(
             "standfast doctor",
             options,

@@ -27,10 +27,8 @@ from standfast.wire.control.protocol import (
     Call,
     Failure,
     GetHistory,
-    GetStatus,
     History,
     HistoryLine,
-    LeaveCluster,
     Status,
     encode_answer,
 )
@@ -197,7 +195,10 @@ HERE = QueryContext("/nonexistent", lambda: 0)
 
 def test_history_is_a_table() -> None:
     out = io.StringIO()
-    assert dispatch_command("standfast history", [], out, io.StringIO(), ask=asking(HISTORY), here=HERE) == 0
+    assert (
+        dispatch_command("standfast report --events", [], out, io.StringIO(), ask=asking(HISTORY), here=HERE)
+        == 0
+    )
     assert out.getvalue() == (
         "2010-05-25 06:50:40.007  member.lost      vapp1                left without notice\n"
         "2010-05-25 06:50:41.500  fence.done       vapp1\n"
@@ -208,7 +209,9 @@ def test_history_is_a_table() -> None:
 def test_history_as_json_is_the_wires_record() -> None:
     out = io.StringIO()
     assert (
-        dispatch_command("standfast history", ["--json"], out, io.StringIO(), ask=asking(HISTORY), here=HERE)
+        dispatch_command(
+            "standfast report --events", ["--json"], out, io.StringIO(), ask=asking(HISTORY), here=HERE
+        )
         == 0
     )
     assert json.loads(out.getvalue())["lines"][0]["at_ms"] == 1274770240007
@@ -217,7 +220,7 @@ def test_history_as_json_is_the_wires_record() -> None:
 def test_history_asks_for_as_many_lines_as_wanted() -> None:
     asked: list[Call] = []
     dispatch_command(
-        "standfast history",
+        "standfast report --events",
         ["-n", "5"],
         io.StringIO(),
         io.StringIO(),
@@ -238,95 +241,41 @@ def test_history_beyond_the_calendar_keeps_the_number() -> None:
 def test_history_with_a_wrong_option_is_refused(argv: tuple[str, ...]) -> None:
     err = io.StringIO()
     assert (
-        dispatch_command("standfast history", argv, io.StringIO(), err, ask=asking(HISTORY), here=HERE) == 1
+        dispatch_command(
+            "standfast report --events", argv, io.StringIO(), err, ask=asking(HISTORY), here=HERE
+        )
+        == 1
     )
-    assert "usage: standfast history [<options>]" in err.getvalue()
+    assert "usage: standfast report --events [<options>]" in err.getvalue()
 
 
 @pytest.mark.parametrize(
     ("answer", "text"),
     [
-        (UnreachableError("/x: nobody", code="daemon-down"), "standfast history: /x: nobody\n"),
-        (Failure(code="starting", text="not yet"), "standfast history: not yet\n"),
-        (Acknowledged(), "standfast history: unexpected answer Acknowledged\n"),
+        (UnreachableError("/x: nobody", code="daemon-down"), "standfast report --events: /x: nobody\n"),
+        (Failure(code="starting", text="not yet"), "standfast report --events: not yet\n"),
+        (Acknowledged(), "standfast report --events: unexpected answer Acknowledged\n"),
     ],
 )
 def test_history_that_is_not_given_is_told(answer: Answer | BaseException, text: str) -> None:
     err = io.StringIO()
     assert (
-        dispatch_command("standfast history", [], io.StringIO(), err, ask=asking(answer), here=HERE),
+        dispatch_command("standfast report --events", [], io.StringIO(), err, ask=asking(answer), here=HERE),
         err.getvalue(),
     ) == (1, text)
-
-
-def test_leave_waits_and_says_what_goes_on() -> None:
-    out, err, asked = io.StringIO(), io.StringIO(), list[Call]()
-    assert (
-        dispatch_command(
-            "standfast leave", [], out, err, ask=asking(Acknowledged(), asked, "stopping service:VirtualHTTP")
-        )
-        == 0
-    )
-    assert asked == [GetStatus(local=True), LeaveCluster()]
-    assert (out.getvalue(), err.getvalue()) == ("left the cluster\n", "stopping service:VirtualHTTP\n")
-
-
-@pytest.mark.parametrize(
-    ("answer", "code", "text"),
-    [
-        (UnreachableError("/x: nobody", code="daemon-down"), 1, "standfast leave: /x: nobody\n"),
-        (Failure(code="busy", text="a stop failed"), 1, "standfast leave: a stop failed\n"),
-        (HISTORY, 1, "standfast leave: unexpected answer History\n"),
-        (
-            KeyboardInterrupt(),
-            130,
-            "standfast leave: the node is still leaving; watch it with: standfast status\n",
-        ),
-    ],
-)
-def test_leave_that_fails_is_told(answer: Answer | BaseException, code: int, text: str) -> None:
-    def ask(call: Call, **_options: object) -> Answer:
-        return asking(answer if isinstance(call, LeaveCluster) else Acknowledged())(call)
-
-    err = io.StringIO()
-    assert (
-        dispatch_command("standfast leave", [], io.StringIO(), err, ask=ask),
-        err.getvalue(),
-    ) == (code, text)
-
-
-def test_leave_as_json_is_the_wires_record() -> None:
-    out = io.StringIO()
-    assert (
-        dispatch_command("standfast leave", ["--json"], out, io.StringIO(), ask=asking(Acknowledged("bye")))
-        == 0
-    )
-    assert json.loads(out.getvalue()) == {"type": "acknowledged", "text": "bye"}
-
-
-@pytest.mark.parametrize("argv", [("vapp2",), ("-z",)])
-def test_leave_of_another_node_is_refused(argv: tuple[str, ...]) -> None:
-    asked: list[Call] = []
-    assert (
-        dispatch_command(
-            "standfast leave", argv, io.StringIO(), io.StringIO(), ask=asking(Acknowledged(), asked)
-        )
-        == 1
-    )
-    assert asked == []
 
 
 def test_check_of_a_valid_file_with_warnings_exits_1(tmp_path: Path) -> None:
     file = tmp_path / "cluster.conf"
     file.write_text(CONF, encoding="utf-8")
-    code, out, err = run_word("check", str(file))
+    code, out, err = run_word("config", "check", str(file))
     assert (code, out.splitlines()[-1], err) == (1, "Configuration validates", "")
 
 
 def test_check_names_file_line_and_cure_and_exits_2(tmp_path: Path) -> None:
     file = tmp_path / "cluster.conf"
     file.write_text(CONF.replace(' nodeid="2"', ""), encoding="utf-8")
-    code, out, _ = run_word("check", str(file))
+    code, out, _ = run_word("config", "check", str(file))
     assert (code, out.splitlines()[-1]) == (2, "Configuration fails to validate")
     assert f"{file}:5:5: error: no node id for vapp2; add a nodeid attribute [I17]\n    Add a unique" in out
 
@@ -334,12 +283,12 @@ def test_check_names_file_line_and_cure_and_exits_2(tmp_path: Path) -> None:
 def test_check_of_what_is_no_xml_exits_2(tmp_path: Path) -> None:
     file = tmp_path / "cluster.conf"
     file.write_text("<cluster", encoding="utf-8")
-    assert run_word("check", str(file))[0] == 2
+    assert run_word("config", "check", str(file))[0] == 2
 
 
 @pytest.mark.parametrize("name", ["missing", "."])
 def test_check_without_a_readable_file_exits_2(tmp_path: Path, name: str) -> None:
-    code, out, err = run_word("check", str(tmp_path / name))
+    code, out, err = run_word("config", "check", str(tmp_path / name))
     assert (code, out) == (2, "")
     assert err.startswith(f"{tmp_path / name}: ")
     assert err.endswith("; specify a readable file\nUnable to get the configuration\n")
@@ -347,26 +296,26 @@ def test_check_without_a_readable_file_exits_2(tmp_path: Path, name: str) -> Non
 
 def test_check_without_a_name_reads_this_nodes_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("STANDFAST_PREFIX", str(tmp_path))
-    assert f"{tmp_path}/etc/cluster/cluster.conf: No such file" in run_word("check")[2]
+    assert f"{tmp_path}/etc/cluster/cluster.conf: No such file" in run_word("config", "check")[2]
 
 
 def test_check_as_json_is_the_list_of_findings(tmp_path: Path) -> None:
     file = tmp_path / "cluster.conf"
     file.write_text("<cluster", encoding="utf-8")
-    code, out, _ = run_word("check", "--json", str(file))
+    code, out, _ = run_word("config", "check", "--json", str(file))
     assert (code, json.loads(out)[0]["level"], json.loads(out)[0]["cure"] != "") == (2, "F", True)
 
 
 @pytest.mark.parametrize("argv", [("a", "b"), ("-z",)])
 def test_check_of_two_files_is_refused(argv: tuple[str, ...]) -> None:
-    code, out, err = run_word("check", *argv)
+    code, out, err = run_word("config", "check", *argv)
     assert (code, out) == (3, "")
-    assert "usage: standfast check [--json] [--programs] [<file>]" in err
+    assert "usage: standfast config check [--json] [--programs] [<file>]" in err
 
 
-@pytest.mark.parametrize("word", ["history", "leave", "check", "status"])
+@pytest.mark.parametrize("word", ["report --events", "config check", "status"])
 def test_each_word_has_its_help(word: str) -> None:
-    code, out, err = run_word(word, "--help")
+    code, out, err = run_word(*word.split(), "--help")
     assert (code, out.startswith("usage: "), err) == (0, True, "")
 
 

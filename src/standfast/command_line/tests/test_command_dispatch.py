@@ -6,34 +6,23 @@ import random
 import re
 import subprocess
 import sys
-from importlib import import_module
-from inspect import getsource
 
 import pytest
 
 from standfast.command_line.declaration import Invocation, UsageError, load_command
 from standfast.command_line.dispatch import _CommandLineParser, dispatch_command
 from standfast.command_line.known_guesses import GUESSES, PCS_EQUIVALENTS
-from standfast.command_line.table import (
-    RENAMED,
-    SECTIONS,
-    SUPERSEDED,
-    UNLISTED_SECTIONS,
-    get_module_name,
-    get_recommended_name,
-    list_subcommands,
-)
+from standfast.command_line.table import SECTIONS, UNLISTED_SECTIONS, list_command_names, list_subcommands
 
-NAMES = [
-    *(row[0] for rows in (*SECTIONS.values(), *UNLISTED_SECTIONS.values(), SUPERSEDED) for row in rows),
-    *RENAMED,
-]
+NAMES = [row[0] for rows in (*SECTIONS.values(), *UNLISTED_SECTIONS.values()) for row in rows]
 RELEASED_USAGE_STATUSES = {
-    1: "report history why why-not why-fenced forecast support version service move leave drain undrain reboot rollout "
-    "daemon fence plan apply reconfigure config names",
-    2: "replay adopt up down place keygen console pair alerts metrics boot lab snmp claim-guests drbd-fence-peer",
-    3: "check doctor",
-    255: "ports",
+    1: "report, report --events, report --bundle, why, why --node, forecast, cluster version, cluster rollout, service, "
+    "service move, node reboot, node restart-daemon, fence, config, config plan, config apply, "
+    "config apply --full-stop, names",
+    2: "replay, service adopt, node start, node stop, node pair, forecast --file, cluster keygen, console, alerts, "
+    "metrics, boot, lab, snmp, claim-guests, drbd-fence-peer",
+    3: "config check, doctor",
+    255: "cluster ports",
 }
 
 
@@ -59,35 +48,18 @@ def test_every_command_is_declared_and_has_help() -> None:
 
 
 def test_usage_errors_keep_their_released_exit_statuses() -> None:
-    wanted = {name: status for status, names in RELEASED_USAGE_STATUSES.items() for name in names.split()}
+    wanted = {name: status for status, names in RELEASED_USAGE_STATUSES.items() for name in names.split(", ")}
     wanted |= {"status": 2, "config diff": 2, "config show": 1, "boot image list": 2}
     assert {name: run(f"{name} --no-such-option")[0] for name in wanted} == wanted
 
 
-@pytest.mark.parametrize(("released", "primary"), RENAMED.items())
-def test_both_names_select_one_declaration_and_appear_in_its_errors(released: str, primary: str) -> None:
-    assert parse([*primary.split(), "-h"]).command is parse([*released.split(), "-h"]).command
-    status, _, text = run(f"{released} --no-such-option")
-    assert text.startswith(f"standfast {released}: unknown option")
-    assert f"usage: standfast {released}" in text
-    assert run(f"{primary} --no-such-option")[0] == status
-    assert run(f"{primary} --no-such-option")[2].startswith(f"standfast {primary}: unknown option")
-
-
-@pytest.mark.parametrize("released", RENAMED)
-def test_module_of_a_renamed_command_declares_the_primary_name(released: str) -> None:
-    module = import_module(get_module_name(f"standfast {released}"))
-    assert not re.search(rf'(PROGRAM = |Command\(\s*)"standfast {released}["\s]', getsource(module))
-
-
-def test_help_lists_released_names_only_on_request() -> None:
+def test_help_lists_internal_commands_only_on_request() -> None:
     def list_words(line: str) -> set[str]:
         return {one.split()[0] for one in run(line)[1].splitlines() if re.match("    [a-z]", one)}
 
     assert len(list_words("--help")) == 22
     assert list_words("help --all") == set(list_subcommands("standfast", with_hidden=True))
-    assert list_words("help --all node") - list_words("help node") >= {"up", "drain"}
-    assert "move" not in list_words("help --all node")
+    assert list_words("help --all node") - list_words("help node") == {"node"}  # node step
 
 
 def test_unknown_subcommand_has_one_exit_status() -> None:
@@ -98,7 +70,7 @@ def test_unknown_subcommand_has_one_exit_status() -> None:
 @pytest.mark.parametrize(
     ("line", "values"),
     [
-        ("move web --js vapp2", {"service": ["web", "vapp2"], "json": True, "dry_run": False}),
+        ("service move web --js vapp2", {"service": ["web", "vapp2"], "json": True, "dry_run": False}),
         ("config --yes rollback 3", {"yes": True, "version": "3"}),
         ("boot image pin a b none", {"node": ["a", "b"], "number": 0}),
         ("boot init --dns a --network=n --dns=b", {"dns": ["a", "b"], "http_port": 80}),
@@ -127,13 +99,13 @@ def test_values_are_bound(line: str, values: dict[str, object]) -> None:
 @pytest.mark.parametrize(
     ("line", "message"),
     [
-        ("down --forc", 'unknown option "--forc"; did you mean "--force"'),
-        ("down --force=no", "option --force does not take a value"),
-        ("up --name --json", "option --name requires a value"),
-        ("up --engine x", "choose one of corosync, solo"),
-        ("rollout --c", "ambiguous; use --cancel or --continue"),
+        ("node stop --forc", 'unknown option "--forc"; did you mean "--force"'),
+        ("node stop --force=no", "option --force does not take a value"),
+        ("node start --name --json", "option --name requires a value"),
+        ("node start --engine x", "choose one of corosync, solo"),
+        ("cluster rollout --c", "ambiguous; use --cancel or --continue"),
         ("boot init", "option --network is required"),
-        ("why-not web", "missing argument <node>"),
+        ("why --node", "missing argument <node>"),
         ("cluster node add x", 'unknown command "node"; did you mean "standfast node add"'),
         ("standby x", 'did you mean "standfast node standby"'),
         ("resource migrate web", 'did you mean "standfast service move"'),
@@ -143,10 +115,9 @@ def test_values_are_bound(line: str, values: dict[str, object]) -> None:
         ("stonith status", 'did you mean "standfast fence check"'),
         ("node drain a", 'did you mean "standfast node standby".$'),
         ("cluster doctor", 'did you mean "standfast doctor"'),
-        ("drian a", 'did you mean "standfast node standby"'),
         ("fence add", 'did you mean "standfast fence device add".$'),
         ("service renew", 'unknown command "renew"$'),
-        ("down --before x", 'unknown option "--before"$'),
+        ("node stop --before x", 'unknown option "--before"$'),
         ("report --output web", 'option "--output" requires --events'),
         ("report --event", 'did you mean "--events"'),
         ("config -n check", 'unknown option "-n"'),
@@ -164,9 +135,9 @@ def test_invalid_command_lines_are_explained(line: str, message: str) -> None:
         parse(line.split())
 
 
-def test_suggested_commands_are_primary() -> None:
+def test_suggested_commands_exist() -> None:
     names = {f"standfast {line.partition(' --')[0]}" for line in (PCS_EQUIVALENTS | GUESSES).values()}
-    assert {name for name in names if get_recommended_name(name) != name} == set()
+    assert names <= set(list_command_names())
 
 
 def test_random_command_lines_are_read_as_getopt_reads_them() -> None:
@@ -195,11 +166,11 @@ def test_random_command_lines_are_read_as_getopt_reads_them() -> None:
         except getopt.GetoptError:
             options, rest = [], []
         if rest:
-            args = parse(["move", *argv])
+            args = parse(["service", "move", *argv])
             assert (args.given, args.service) == (dict(options), rest), argv
         else:
             with pytest.raises(UsageError):
-                parse(["move", *argv])
+                parse(["service", "move", *argv])
 
 
 def test_only_the_selected_command_is_imported() -> None:

@@ -1,4 +1,4 @@
-"""Messages, remedies and help texts name only primary commands."""
+"""Messages, remedies and help texts name only existing `standfast` commands."""
 
 import ast
 import re
@@ -8,13 +8,7 @@ from pathlib import Path
 import pytest
 
 import standfast
-from standfast.command_line.table import (
-    MAIN_PROGRAM,
-    get_recommended_name,
-    is_subcommand,
-    list_command_names,
-    list_subcommands,
-)
+from standfast.command_line.table import MAIN_PROGRAM, is_subcommand, list_subcommands
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.remedy_names import rename_commands
 
@@ -25,7 +19,7 @@ EXEMPT_PATHS = {
     "the RHCS programs": "command_line/rhcs.py cli/rhcs/c cli/rhcs/fence_tool.py ricci/old/",
     "the names themselves": "command_line/table.py command_line/remote_table.py wire/remedy_names.py conf/redact_output.py",
     "it recognizes commands in other texts": "messages/instance_names.py",
-    "command lines for an earlier release": "lab/ devtools/demos/ devtools/emulated/ boot/running_nodes.py",
+    "they run the RHCS programs": "lab/ devtools/demos/ devtools/emulated/ boot/running_nodes.py",
     "stored texts": (
         "wire/legacy/reasons.py node/control/caller_identity.py steps/takeover_files.py wire/steps/takeover_steps.py"
     ),
@@ -38,15 +32,13 @@ EXEMPT_PHRASES = {
         r"\(clusvcadm |made with clusvcadm|same as clustat|status of clusvcadm|Standfast's fence_ack_manual|^clusvcadm $"
     ),
     "it is for nodes that may run an earlier release": (
-        r"upgrade all nodes, or use clusvcadm|release; run on each node: standfast down|"
-        r"&& (ccs_tool update|standfast reconfigure --yes) \$f"
+        r"upgrade all nodes, or use clusvcadm|&& ccs_tool update \$f"
     ),
 }
-RELEASED_NAMES = [name for name in list_command_names() if get_recommended_name(name) != name]
 RHCS_PROGRAMS = (
     r"clustat|clusvcadm|ccs|ccs_\w+|cman_tool|fence_ack_manual|fence_node|fence_tool|mkqdisk|rg_test"
 )
-RELEASED = re.compile(rf"(?<![\w/.-])(?:{'|'.join(RELEASED_NAMES)}|{RHCS_PROGRAMS})(?![\w/-])")
+RELEASED = re.compile(rf"(?<![\w/.-])(?:{RHCS_PROGRAMS})(?![\w/-])")
 
 
 def list_literals(source: str) -> Iterator[str]:
@@ -83,7 +75,7 @@ def texts() -> list[tuple[str, str]]:
     return found
 
 
-def test_no_text_names_a_released_command(texts: list[tuple[str, str]]) -> None:
+def test_no_text_names_an_rhcs_program(texts: list[tuple[str, str]]) -> None:
     exempt = re.compile("|".join(EXEMPT_PHRASES.values()))
     assert len(texts) > 1000
     assert [(path, text) for path, text in texts if RELEASED.search(exempt.sub("", text))] == []
@@ -94,14 +86,14 @@ def test_every_remedy_names_a_command_that_exists(texts: list[tuple[str, str]]) 
         name = MAIN_PROGRAM
         for word in words:
             if not is_subcommand(name, word):
-                return not list_subcommands(name)
+                return word == "help" or not list_subcommands(name)
             name += f" {word}"
         return True
 
     remedies = [
         (path, line)
         for path, text in texts
-        for line in re.findall(r"\w: standfast((?: [a-z][a-z-]*)+)", text)
+        for line in re.findall(r'(?:\w: |")standfast((?: [a-z][a-z-]*)+)', text)
     ]
     assert len(remedies) > 100
     assert [(path, line) for path, line in remedies if not is_known(line.split())] == []

@@ -12,7 +12,7 @@ from standfast.command_line.remote_access import (
     get_required_permission,
 )
 from standfast.command_line.remote_table import REMOTE_FORMS
-from standfast.command_line.table import get_canonical_name, get_primary_name, list_forms, list_subcommands
+from standfast.command_line.table import list_forms, list_subcommands
 from standfast.wire.management.ricci import Right
 
 REMOTE_COMMANDS = sorted({name for name, _ in REMOTE_FORMS})
@@ -23,22 +23,22 @@ REMOTE_COMMANDS = sorted({name for name, _ in REMOTE_FORMS})
     [
         ("clustat -x", Right.VIEW),
         ("clusvcadm -r web", Right.SERVICE_CMD),
-        ("standfast move web", Right.SERVICE_CMD),
+        ("standfast service move web", Right.SERVICE_CMD),
         ("standfast service freeze web", Right.SERVICE_CMD),
         ("standfast service delete web", Right.CONFIG),
         ("standfast service delete web -f -", None),
         ("standfast service create web --resource ip address=10.1.4.9/24", Right.CONFIG),
         ("standfast service create web --resource ip address@key", None),
         ("standfast service set --all name@key", None),
-        ("standfast up", Right.NODE_CMD),
+        ("standfast node start", Right.NODE_CMD),
         ("standfast fence drill vapp2", Right.NODE_CMD),
         ("standfast fence check", Right.NODE_CMD),
         ("standfast fence check --last --json", Right.VIEW),
-        ("standfast fence test - --json", Right.CONFIG),
-        ("standfast fence --json test -", Right.CONFIG),
+        ("standfast fence check --file - --json", Right.CONFIG),
+        ("standfast fence --json check --file -", Right.CONFIG),
         ("standfast fence history", Right.VIEW),
-        ("standfast history --json", Right.VIEW),
-        ("standfast history -n 5 --out web", Right.SERVICE_CMD),
+        ("standfast report --events --json", Right.VIEW),
+        ("standfast report --events -n 5 --out web", Right.SERVICE_CMD),
         ("standfast config show 7", Right.VIEW),
         ("standfast config --js show", Right.VIEW),
         ("standfast config show --help", Right.VIEW),
@@ -56,28 +56,28 @@ REMOTE_COMMANDS = sorted({name for name, _ in REMOTE_FORMS})
         ("standfast status web", Right.VIEW),
         ("standfast report --html -", Right.VIEW),
         ("standfast report --ht=page", None),
-        ("standfast check cluster.conf", None),
-        ("standfast move a/b", Right.SERVICE_CMD),
+        ("standfast config check cluster.conf", None),
+        ("standfast service move a/b", Right.SERVICE_CMD),
         ("clusvcadm -e a/b", Right.SERVICE_CMD),
         ("clusvcadm -l --plan", None),
         ("fence_node -U", Right.NODE_CMD),
         ("ccs --json --lsfenceopts /tmp/fence_x", None),
         ("ccs --json --lsfenceopts -h vapp2", None),
         ("ccs --getconf", None),
-        ("standfast rollout --reboot --no-wait --limit -- --limit=60", None),
+        ("standfast cluster rollout --reboot --no-wait --limit -- --limit=60", None),
         ("standfast cluster test --peer=record --help", None),
         ("standfast config rollback 7", Right.CONFIG),
         ("ccs --json --lsfenceopts fence_apc", Right.VIEW),
         ("ccs --json --lsresourceopts a --createcluster", None),
         ("standfast boot status --json", Right.VIEW),
         ("standfast boot image build", None),
-        ("standfast rollout --reboot --no-wait --without=a,b --limit=60", Right.NODE_CMD),
-        ("standfast rollout --reboot --no-wait -- true", None),
-        ("standfast rollout --reboot --no-wait --before=unit", None),
-        ("standfast rollout --continue", None),
-        ("standfast rollout --json --redact", Right.NODE_CMD),
-        ("standfast rollout --json", None),
-        ("standfast support", None),
+        ("standfast cluster rollout --reboot --no-wait --without=a,b --limit=60", Right.NODE_CMD),
+        ("standfast cluster rollout --reboot --no-wait -- true", None),
+        ("standfast cluster rollout --reboot --no-wait --before=unit", None),
+        ("standfast cluster rollout --continue", None),
+        ("standfast cluster rollout --json --redact", Right.NODE_CMD),
+        ("standfast cluster rollout --json", None),
+        ("standfast report --bundle", None),
         ("standfast fence disk init sdb", None),
         ("standfast fence --json disk init sdb", None),
         ("standfast fence device set pdu ip=10.1.4.9", Right.CONFIG),
@@ -87,7 +87,7 @@ REMOTE_COMMANDS = sorted({name for name, _ in REMOTE_FORMS})
         ("standfast fence --json device remove pdu", Right.CONFIG),
         ("standfast fence --json", None),
         ("standfast node step", None),
-        ("standfast maintenance off --force --yes", Right.NODE_CMD),
+        ("standfast cluster maintenance off --force --yes", Right.NODE_CMD),
         ("standfast storage create a /dev/sdb /srv --lvm=vg --yes", Right.CONFIG),
         ("standfast storage enable dlm", Right.CONFIG),
         ("standfast cluster test --without=a --yes", Right.NODE_CMD),
@@ -107,13 +107,10 @@ REMOTE_COMMANDS = sorted({name for name, _ in REMOTE_FORMS})
         ("standfast lock a -- true", None),
         ("mkqdisk -c sdb -l q", None),
         ("standfast fence drill disk", Right.NODE_CMD),
-        ("standfast service move web", Right.SERVICE_CMD),
-        ("standfast node start", Right.NODE_CMD),
         ("standfast node pair", None),
         ("standfast why web vapp1", Right.VIEW),
         ("standfast report --events", Right.VIEW),
         ("standfast report --json --events --output web", Right.SERVICE_CMD),
-        ("standfast report --bundle", None),
         ("standfast report --bundle --json", Right.CONFIG),
         ("standfast report --json --since 1h --bundle", Right.CONFIG),
         ("standfast report --bundle --json out.tar.gz", None),
@@ -161,7 +158,7 @@ def iter_commands(parent: str = "") -> Iterator[str]:
 
 
 def test_undeclared_commands_are_denied() -> None:
-    undeclared = {name for name in iter_commands() if get_canonical_name(name) not in REMOTE_COMMANDS}
+    undeclared = {name for name in iter_commands() if name not in REMOTE_COMMANDS}
     assert "standfast fence device list" in undeclared
     assert [name for name in undeclared if get_required_permission(name.split())] == []
 
@@ -205,9 +202,9 @@ def test_no_spelling_of_an_unlisted_option_is_allowed(name: str) -> None:
             "standfast config show --show",
             '--show-secrets of "standfast config show" is not available remotely',
         ),
-        ("standfast support", '"standfast support" is not available remotely'),
-        ("standfast plan new.conf", "<file> cannot read files on the node"),
-        ("standfast drain --jsno", 'standfast drain: unknown option "--jsno"'),
+        ("standfast report --bundle", '"standfast report --bundle" is not available remotely'),
+        ("standfast config plan new.conf", "<file> cannot read files on the node"),
+        ("standfast node standby --jsno", 'standfast node standby: unknown option "--jsno"'),
     ],
 )
 def test_refusal_names_the_denied_part(command: str, message: str) -> None:
@@ -228,23 +225,10 @@ def test_any_command_line_gets_a_verdict_that_its_dry_run_shares(name: str, rest
         assert get_required_permission(dry_run) is right
 
 
-@given(
-    st.sampled_from([name for name in REMOTE_COMMANDS if get_primary_name(name) != name]),
-    st.lists(
-        st.sampled_from(["--", "-", "a", "a/b", "-n", "--json", "--yes", "--force", "--last", "-f"]),
-        max_size=4,
-    ),
-)
-def test_both_names_of_a_command_get_the_same_verdict(name: str, rest: list[str]) -> None:
-    released, primary = ([*one.split(), *rest] for one in (name, get_primary_name(name)))
-    if name != "standfast locks" or "--" not in rest:  # `lock list --` begins to run a command
-        assert get_required_permission(primary) is get_required_permission(released)
-
-
 def test_only_a_file_argument_is_replaced_by_the_sent_text() -> None:
     commands = [
-        "standfast plan -",
-        "standfast check",
+        "standfast config plan -",
+        "standfast config check",
         "standfast report --html -",
         "standfast config declare -",
     ]
@@ -262,10 +246,10 @@ def test_only_a_file_argument_is_replaced_by_the_sent_text() -> None:
         ("standfast service disable db", "standfast service disable db -n"),
         ("standfast service disable -- db", "standfast service disable -n -- db"),
         ("clusvcadm -d db", "clusvcadm -d db --plan"),
-        ("standfast history -n 5", "standfast history -n 5"),
+        ("standfast report --events -n 5", "standfast report --events -n 5"),
         ("clusvcadm -l", None),
         ("fence_ack_manual -O vapp1", None),
-        ("standfast reboot", None),
+        ("standfast node reboot", None),
     ],
 )
 def test_dry_run_of_a_command(command: str, dry_run: str | None) -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from standfast.command_line.dispatch import dispatch_command
 from standfast.command_line.known_guesses import NOTES, OBJECTS, OPTION_HINTS, ROLLOUT_HINTS
-from standfast.command_line.table import get_recommended_name
+from standfast.command_line.table import list_command_names
 
 
 def get_error(line: str) -> str:
@@ -26,7 +26,7 @@ def get_error(line: str) -> str:
         ("is-active web", "wait --timeout 0"),
         ("resource failcount show web", "status"),
         ("resource failcount reset web", "service cleanup"),
-        ("rollout undo", "config rollback"),
+        ("cluster rollout undo", "config rollback"),
         ("node maintenance enable", "node maintenance on"),
         ("get version", "cluster version"),
         ("get nodes", "status"),
@@ -87,7 +87,7 @@ def test_verb_of_another_object_gets_no_hint(line: str) -> None:
         ("delete a", 'Name the kind of object first, as in "standfast service delete".'),
         ("upgrade a", '"upgrade". For a replica, use "standfast replica upgrade".'),
         ("config path", "The configuration is /etc/cluster/cluster.conf on every node."),
-        ("rollout apt-get", 'to run a program on every node in turn, put it after "--"'),
+        ("cluster rollout apt-get", 'to run a program on every node in turn, put it after "--"'),
         ("status --full", 'unknown option "--full"; did you mean "--all"?'),
         ("status --wach", 'did you mean "--watch"?'),
     ],
@@ -96,10 +96,10 @@ def test_hint_states_what_it_assumes(line: str, ending: str) -> None:
     assert get_error(line).endswith(ending)
 
 
-def test_hints_name_only_primary_commands() -> None:
+def test_hints_name_only_existing_commands() -> None:
     texts = " ".join((*NOTES.values(), *OPTION_HINTS.values(), *ROLLOUT_HINTS.values()))
     names = {
         *re.findall(r'"(standfast(?: [a-z][a-z-]*)+)', texts),
         *(f"standfast {name}" for name in OBJECTS.values()),
     }
-    assert {name for name in names if get_recommended_name(name) != name} == set()
+    assert names <= set(list_command_names())

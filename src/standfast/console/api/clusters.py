@@ -47,7 +47,7 @@ class ClusterSummary(Struct, frozen=True, kw_only=True):
 
 
 class NodeToPair(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A node: its address, and the code that `standfast pair` has printed there."""
+    """A node: its address, and the code that `standfast node pair` has printed there."""
 
     address: str
     code: str = ""
@@ -62,7 +62,7 @@ class AddedCluster(Struct, frozen=True):
 
 @pin_released_name("Forgotten")
 class UnpairResult(Struct, frozen=True):
-    """The nodes that could not be notified. Run `standfast pair --remove` on them."""
+    """The nodes that could not be notified. Run `standfast node pair --remove` on them."""
 
     untold: tuple[str, ...]
 

@@ -183,7 +183,7 @@ class ActivationRunner:
         attempts = 0
         while True:
             transitions = self._list_transitions(change.cluster)
-            command = ("standfast", "apply", *(["--force"] if force else ()), "--plan", plan, "-")
+            command = ("standfast", "config", "apply", *(["--force"] if force else ()), "--plan", plan, "-")
             call = build_command_call(command, asker, change.text)
             outcome = await self._commands.run_streaming(change.cluster, call, progress)
             attempts += 1
@@ -206,7 +206,7 @@ class ActivationRunner:
     ) -> str:
         """Move a service to its preferred node. Return a warning if that failed, otherwise ""."""
         await progress.print(f"Moving {service} to {node}\n")
-        command = ("standfast", "move", service, node, "--json", *(["--force"] if force else ()))
+        command = ("standfast", "service", "move", service, node, "--json", *(["--force"] if force else ()))
         try:
             out, err, _ = await self._commands.run(cluster, command, asker, within_s=SILENCE_S_MAX)
         except RequestError as failure:

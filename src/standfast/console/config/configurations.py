@@ -68,7 +68,7 @@ class PreparedChange(Struct, frozen=True):
 
 @pin_released_name("Plan")
 class PlanWithWarnings(Plan, frozen=True, tag="plan", kw_only=True):
-    """All effects of a new cluster.conf, as from `standfast plan --json`, and the `warnings` that it prints.
+    """All effects of a new cluster.conf, as from `standfast config plan --json`, and the `warnings` that it prints.
 
     `id` identifies the cluster state that the plan assumes. `refusals` explains why the file cannot be activated.
     """
@@ -235,7 +235,7 @@ class ConfigurationManager:
             ) from failure
 
     async def _run_plan_command(self, cluster: str, text: str, asker: Requester) -> tuple[str, str, int]:
-        command = ("standfast", "plan", "--json", "-")
+        command = ("standfast", "config", "plan", "--json", "-")
         picture = self._clusters.get_status(cluster)
         out, err, status = await self._commands.run(cluster, command, asker, within_s=ANSWER_S, stdin=text)
         others = [

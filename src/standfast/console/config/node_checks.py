@@ -15,8 +15,8 @@ from standfast.decoding import UnreadableError, from_json
 
 ANSWER_S = 15.0
 _BYTES_MAX = 16 * 1024 * 1024
-_CHECK = ("standfast", "check", "--json", "-")
-_CHECK_WITH_PROGRAMS = ("standfast", "check", "--json", "--programs", "-")
+_CHECK = ("standfast", "config", "check", "--json", "-")
+_CHECK_WITH_PROGRAMS = ("standfast", "config", "check", "--json", "--programs", "-")
 
 
 class NodeChecker(Struct, frozen=True):

@@ -17,7 +17,7 @@ from standfast.wire.management import ricci
 from standfast.wire.steps import node_steps
 from standfast.wire.steps.node_steps import NodeFacts, NodeFiles, StepResult, compute_key_digest
 
-_WARNINGS_ONLY = 1  # an exit status of "standfast check"
+_WARNINGS_ONLY = 1  # an exit status of "standfast config check"
 
 
 async def run_legacy_step(agent: AgentClient, step: node_steps.NodeStep) -> StepResult:
@@ -61,7 +61,8 @@ async def _inspect_node(agent: AgentClient, conf: str) -> NodeFacts:
     )
     if (
         conf
-        and (output := await agent.run_command(NodeCommand(("check", "-"), conf))).status > _WARNINGS_ONLY
+        and (output := await agent.run_command(NodeCommand(("config", "check", "-"), conf))).status
+        > _WARNINGS_ONLY
     ):
         return replace(facts, problems=tuple((output.stderr + output.stdout).splitlines()))
     return facts

@@ -92,7 +92,13 @@ class RemoteCoordinator:
         document = self.read_config(for_edit=True)
         if (edited := edit(document)).text != document.text:
             self._access.run(
-                self.name, "apply", "--yes", "-", stdin=increment_config_version(edited).text, timeout_s=None
+                self.name,
+                "config",
+                "apply",
+                "--yes",
+                "-",
+                stdin=increment_config_version(edited).text,
+                timeout_s=None,
             )
 
     def describe_origin(self, _status: Status, /) -> str:
@@ -124,9 +130,20 @@ class RemoteCoordinator:
                 stop = list_reload_obstacles(old, new)
                 return Changes(old=old.config_version, new=new.config_version, stop=stop, live=())
             case Reconfigure():
-                self._access.run(self.name, "reconfigure", "--yes", "-", stdin=call.document, timeout_s=None)
+                self._access.run(
+                    self.name,
+                    "config",
+                    "apply",
+                    "--full-stop",
+                    "--yes",
+                    "-",
+                    stdin=call.document,
+                    timeout_s=None,
+                )
             case SetAttribute(attribute) if attribute.value is None:
-                self._access.run(self.name, "attribute", "delete", attribute.name, "--node", attribute.node)
+                self._access.run(
+                    self.name, "node", "attribute", "delete", attribute.name, "--node", attribute.node
+                )
             case _:
                 raise RefusedError(f"{self.name}: its release cannot do this; upgrade it", code="live-change")
         return Acknowledged()

@@ -175,7 +175,7 @@ def _list_nodes_to_start_or_stop(cluster: ClusterPicture, *, starts: bool) -> li
 async def confirm_remove_node(visit: RequestContext) -> Response:
     """Show the effects of permanently removing a node, and ask for confirmation."""
     cluster, node = get_requested_cluster(visit), get_requested_node(visit)
-    effects = await predict_consequences(visit, ("standfast", "drain", node.name, "-n", "--json"))
+    effects = await predict_consequences(visit, ("standfast", "node", "standby", node.name, "-n", "--json"))
     if effects.losses:  # the form asks for the force
         effects = replace(effects, refusal="")
     status = find_node_status(cluster, node.name)

@@ -97,7 +97,7 @@ async def show_forecast(visit: RequestContext) -> Response:
 async def explain_fencing(visit: RequestContext) -> Response:
     """Say why a node was fenced last, and how that went."""
     node = get_requested_node(visit)
-    command = ("standfast", "why-fenced", node.name, "--json")
+    command = ("standfast", "why", "--node", node.name, "--json")
     found, error = await run_json_query(visit, command, FencingExplanation)
     return render_cluster_tab(
         visit,
@@ -115,7 +115,7 @@ async def show_agent_output(visit: RequestContext) -> Response:
     """Show the output of a service's last failed agent on each node, newest first."""
     service = get_requested_service(visit)
     nodes = [node.name for node in get_requested_cluster(visit).nodes if node.daemon is not None]
-    command = ("standfast", "history", f"--output={service.name}", "--json")
+    command = ("standfast", "report", "--events", f"--output={service.name}", "--json")
     answers = await asyncio.gather(*(run_json_query(visit, command, History, node=name) for name in nodes))
     results = dict(zip(nodes, answers, strict=True))
     outputs = [(name, line) for name, (found, _) in results.items() if found for line in found.lines]

@@ -133,7 +133,7 @@ def test_last_vote_before_the_loss_of_quorum_is_told() -> None:
     assert [problem.text for problem in found] == [
         "c is down: it was stopped, or is rebooting; one more node failure would lose quorum and stop all services"
     ]
-    assert (found[0].cure, found[0].cure_node) == (("standfast", "up"), "c")
+    assert (found[0].cure, found[0].cure_node) == (("standfast", "node", "start"), "c")
 
 
 def test_cluster_without_daemons_says_how_to_start_them() -> None:

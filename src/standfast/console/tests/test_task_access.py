@@ -40,7 +40,7 @@ def list_readers(client: Visitor, task: str) -> set[str]:
     ("title", "readers"),
     [
         ("standfast status", {"viewer", "operator", "manager"}),
-        ("standfast history --output web", {"operator", "manager"}),
+        ("standfast report --events --output web", {"operator", "manager"}),
         ("Stop and disable web", {"operator", "manager"}),
         ("standfast config show --show-secrets", {"manager"}),
         ("standfast config show --json --json …", {"manager"}),

@@ -6,6 +6,7 @@ from contextlib import suppress
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.command_line.previous_release import convert_standby_query
 from standfast.command_line.remote_access import (
     RemoteAccessError,
     RemoteUsageError,
@@ -20,7 +21,7 @@ from standfast.console.work.task_access import format_masked_command
 from standfast.console.work.tasks import RunningTask, TaskManager, TaskOutcome
 from standfast.wire.management.bulk import is_bulk_capable
 from standfast.wire.management.ricci import CommandExited, InterruptCommand, Output, Right, RunCommand
-from standfast.wire.protocol_versions import BULK_SINCE
+from standfast.wire.protocol_versions import BULK_SINCE, SAFE_DEFAULTS_SINCE
 
 SILENCE_S_MAX = 3600.0  # some commands wait long, such as for a machine that boots
 COMMAND_CHARS_MAX = 64 * 1024  # all arguments together
@@ -136,6 +137,9 @@ class CommandRunner:
     ) -> tuple[str, str, int]:
         """Run a command to its end; return its output, its errors and its status. Raises ForbiddenError, NodeError."""
         call = build_command_call(arguments, asker, stdin)
+        status = self._clusters.get_status(cluster).status
+        if status is not None and status.protocol < SAFE_DEFAULTS_SINCE:
+            call = replace(call, arguments=convert_standby_query(call.arguments))
         return await collect_command_output(
             await self._clusters.connect_to_node(cluster, node), call, within_s
         )

@@ -9,6 +9,7 @@ from typing import assert_never
 from msgspec.structs import replace
 
 from standfast.command_line.predicted_losses import accept_losses, require_force
+from standfast.command_line.previous_release import translate_console_call
 from standfast.console.nodes.agent_client import AgentClient
 from standfast.console.nodes.agent_transport import AgentTransport
 from standfast.console.nodes.remote_coordinator import RemoteCoordinator
@@ -30,10 +31,10 @@ from standfast.wire.steps import node_steps
 JOIN_S_MAX = 300
 
 _COMMAND_STEPS = {
-    "up": StepName.START,
-    "down": StepName.STOP,
-    "apply": StepName.ACTIVATE,
-    "reconfigure": StepName.REPLACE,
+    ("node", "start"): StepName.START,
+    ("node", "stop"): StepName.STOP,
+    ("config", "apply", "--full-stop"): StepName.REPLACE,
+    ("config", "apply"): StepName.ACTIVATE,
 }
 
 
@@ -156,7 +157,8 @@ def _make_setup(job: MembershipJob, nodes: Sequence[str]) -> SetUpCluster:
 def _name_step(command: NodeCommand) -> StepName | None:
     """Return the step of the task to which a command belongs, or None if it only reads."""
     if not command.is_step:
-        return _COMMAND_STEPS.get(command.arguments[0])
+        words = tuple(translate_console_call(command.arguments))
+        return _COMMAND_STEPS.get(words[:3]) or _COMMAND_STEPS.get(words[:2])
     match node_steps.decode_step(command.stdin):
         case node_steps.Inspect(conf=conf) if conf:
             return StepName.CHECK

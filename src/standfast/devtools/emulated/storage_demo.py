@@ -68,7 +68,7 @@ class _StorageDemo:
     def create_file_system(self) -> None:
         self._narrator.print_heading("Start a cluster with power fencing")
         self._show(self._survivor, "cat", CONF)
-        self._show_on_both("standfast", "up")
+        self._show_on_both("standfast", "node", "start")
         self._show(self._survivor, "clustat")
         self._narrator.print_heading("Create a GFS2 file system and mount it on both nodes")
         self._show(self._survivor, "standfast", "storage", "create", "--yes", "shared", _DEVICE, _MOUNTPOINT)
@@ -116,10 +116,10 @@ class _StorageDemo:
             f"Rejoin {victim.name}, which fencing has rebooted, and verify the records"
         )
         victim.wait_for_boot()
-        self._show(victim, "standfast", "up")
+        self._show(victim, "standfast", "node", "start")
         victim.wait_until(f"mountpoint {_MOUNTPOINT}")
         self._show(self._survivor, "standfast", "fence", "history")
-        fenced = list_fenced_nodes(parse_history(self._survivor.shell("standfast history --json")))
+        fenced = list_fenced_nodes(parse_history(self._survivor.shell("standfast report --events --json")))
         boots = self._lab.list_power_events().count(f"powering on {victim.name}")
         if (fenced, boots) != ([victim.name], 2):
             text = f"expected one fencing of {victim.name}, but it booted {boots} times and the history has {fenced}"
@@ -136,7 +136,7 @@ class _StorageDemo:
     def check_file_system(self) -> None:
         self._narrator.print_heading("Stop the cluster, which unmounts the file system, and check it")
         for machine in (self._victim, self._survivor):
-            self._show(machine, "standfast", "down")
+            self._show(machine, "standfast", "node", "stop")
             machine.shell(f"! mountpoint {_MOUNTPOINT}")
         self._show(self._survivor, "fsck.gfs2", "-n", _DEVICE)
         self._narrator.print_note("Verified: fsck.gfs2 found no errors.")

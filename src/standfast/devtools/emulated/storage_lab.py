@@ -111,7 +111,7 @@ class StorageLab(EmulatedLab):
         """Start Standfast on all powered machines, now and at each boot, optionally with another cluster.conf."""
         if conf is not None:
             self.shell_on_all(f"cat >{CONF}", data=conf.encode())
-        self.shell_on_all("systemctl --no-reload enable standfastd; sync -f /; standfast up")
+        self.shell_on_all("systemctl --no-reload enable standfastd; sync -f /; standfast node start")
 
     def refresh_code(self) -> None:
         """Copy the code and units that changed since the lab started to all powered machines. Restarts nothing."""

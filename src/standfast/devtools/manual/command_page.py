@@ -7,7 +7,6 @@ from textwrap import dedent
 from standfast.command_line.declaration import HELP, Command, load_command
 from standfast.command_line.help import (
     group_subcommands,
-    list_name_notes,
     list_synopses,
     list_visible_parameters,
 )
@@ -61,7 +60,7 @@ def render_command_page(name: str, examples: Mapping[str, str], release: str) ->
     sections: dict[str, Iterable[str]] = {
         "NAME": [roff.format_name_line(page, summary)],
         "SYNOPSIS": _format_synopses(name),
-        "DESCRIPTION": [*_format_description(command), *map(roff.format_paragraph, list_name_notes(name))],
+        "DESCRIPTION": [*_format_description(command)],
         "OPTIONS": _format_entries(
             (parameter.syntax, parameter.text) for parameter in list_visible_parameters(command)
         ),

@@ -12,11 +12,7 @@ from standfast.command_line.help import list_synopses
 from standfast.command_line.remote_table import REMOTE_FORMS
 from standfast.command_line.table import (
     MAIN_PROGRAM,
-    RENAMED,
-    SUPERSEDED,
     UNLISTED_SECTIONS,
-    get_primary_name,
-    get_recommended_name,
     get_summary,
     list_subcommands,
 )
@@ -50,7 +46,6 @@ def fill_reference_page(page: str, rules_file: Path) -> str:
         {
             "commands": _render_commands,
             "programs": _render_programs,
-            "former-names": _render_former_names,
             "elements": _render_elements,
             "ignored-settings": partial(_render_settings, conf_page.list_ignored_settings()),
             "partial-settings": partial(_render_settings, list(PARTLY_IMPLEMENTED.items())),
@@ -98,13 +93,6 @@ def _render_command(name: str) -> Iterator[str]:
 def _render_programs() -> Iterator[str]:
     rows = ((f"`{name}`", text) for name, text in list_subcommands("").items() if name != MAIN_PROGRAM)
     yield format_table(("Program", "Purpose"), rows)
-
-
-def _render_former_names() -> Iterator[str]:
-    names = {**RENAMED, **{row[0]: row[3] for row in SUPERSEDED}}
-    yield format_table(
-        ("Former name", "Use"), ((f"`{old}`", f"`{new}`") for old, new in sorted(names.items()))
-    )
 
 
 def _render_elements() -> Iterator[str]:
@@ -207,8 +195,7 @@ def _render_alert_rules(rules: str) -> Iterator[str]:
 def _render_permissions() -> Iterator[str]:
     commands: defaultdict[str, dict[str, None]] = defaultdict(dict)
     for name, form in REMOTE_FORMS:
-        if (primary := get_primary_name(name)) == get_recommended_name(name):
-            commands[form.right.value][" ".join((primary, *sorted(form.required)))] = None
+        commands[form.right.value][" ".join((name, *sorted(form.required)))] = None
     rows = (
         (f"`{right}`", format_code_list(sorted(name.removeprefix(f"{MAIN_PROGRAM} ") for name in names)))
         for right, names in commands.items()

@@ -374,7 +374,7 @@ class ConfigHandler:
     ) -> None:
         state = self._get_participant().session.state
         if state is None or state.protocol < FULL_STOP_SINCE:
-            text = "a node is still joining or runs an older release; run on each node: standfast down"
+            text = "a node is still joining or runs an older release; run on each node: standfast node stop"
             reply(Failure(code="request-failed", text=text))
             return
         if state.halt is not None and state.halt.begun and not state.halt.failure:

@@ -30,10 +30,10 @@ from standfast.node.startstop.daemon_call import (
     fetch_daemon_status,
     start_or_stop_rgmanager,
 )
-from standfast.node.startstop.down import BOOT_ID_VARIABLE
 from standfast.node.startstop.launcher import launch_corosync, launch_daemon
 from standfast.node.startstop.preparation import CorosyncPreparation, choose_engine
 from standfast.node.startstop.steps import StepRunner, hold_start_stop_lock
+from standfast.node.startstop.stop_command import BOOT_ID_VARIABLE
 from standfast.this_machine.node_settings import DEFAULTS, NAME_VARIABLE, read_setting
 from standfast.wire.control.maintenance import Maintenance
 from standfast.wire.paths import SEQUENCER_VARIABLE

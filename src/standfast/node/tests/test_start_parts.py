@@ -184,10 +184,10 @@ def test_last_words_are_those_since_the_start(tmp_path: Path) -> None:
 
 def test_one_turn_at_a_time(tmp_path: Path) -> None:
     place = build_node_paths(str(tmp_path))
-    text = f"already being started or stopped by standfast up, process {os.getpid()}; wait"
-    with hold_start_stop_lock(place, "standfast up"), pytest.raises(RefusedError, match=text):
-        hold_start_stop_lock(place, "standfast down", wait_s=0).__enter__()
-    with hold_start_stop_lock(place, "standfast down"):
+    text = f"already being started or stopped by standfast node start, process {os.getpid()}; wait"
+    with hold_start_stop_lock(place, "standfast node start"), pytest.raises(RefusedError, match=text):
+        hold_start_stop_lock(place, "standfast node stop", wait_s=0).__enter__()
+    with hold_start_stop_lock(place, "standfast node stop"):
         pass
     assert list(place.run_dir.iterdir()) == []
 

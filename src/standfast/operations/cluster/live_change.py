@@ -25,6 +25,7 @@ from standfast.operations.config.submission import describe_refusal
 from standfast.wire.control.config import ReconfigureInMaintenance, UpdateRejected
 from standfast.wire.control.maintenance import DifferenceKind
 from standfast.wire.control.protocol import Acknowledged, Status
+from standfast.wire.remedy_names import rename_commands
 from standfast.wire.steps import node_steps
 
 JOIN_S_MAX = 300.0
@@ -107,7 +108,7 @@ def hold_maintenance(context: ClusterContext, purpose: str) -> Iterator[None]:
         if current.purpose not in ("", purpose):
             marker.unlink()
             raise RefusedError(
-                f"another change has not finished ({current.purpose}); wait for it, or repeat it there",
+                f"another change has not finished ({rename_commands(current.purpose)}); wait for it, or repeat it there",
                 code="live-change",
             )
         try:
@@ -197,7 +198,9 @@ def _restart_outdated_nodes(context: ClusterContext) -> None:
         context.reporter.report(f"Restarting corosync and the daemon on {', '.join(outdated)}")
     access.map(
         outdated,
-        lambda node: access.run(node, "down", *(["--keep-services"] if facts[node].is_running else [])),
+        lambda node: access.run(
+            node, "node", "stop", *(["--keep-services"] if facts[node].is_running else [])
+        ),
     )
     # A new node does not know of the maintenance, so it must find the others running.
     former = [node for node in outdated if facts[node].in_maintenance]
@@ -206,7 +209,7 @@ def _restart_outdated_nodes(context: ClusterContext) -> None:
         if stale and (key := export_files(context, former[0]).key):
             access.map(stale, lambda node: access.run_step(node, node_steps.WriteKey(key)))
     for group in (former, [node for node in outdated if node not in former]):
-        access.map(group, lambda node: access.run(node, "up", "--no-wait", timeout_s=JOIN_S_MAX))
+        access.map(group, lambda node: access.run(node, "node", "start", "--no-wait", timeout_s=JOIN_S_MAX))
     context.reporter.report("Waiting for all nodes to join")
     await_status(context, _describe_missing_nodes, JOIN_S_MAX, started=nodes)
 

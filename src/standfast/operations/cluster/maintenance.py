@@ -52,7 +52,8 @@ class LeaveMaintenance(Struct, frozen=True, kw_only=True):
         current = fetch_status(context).maintenance
         if current is not None and current.purpose and not self.force:
             raise StandfastError(
-                f"a change has not finished ({replace_unprintable(current.purpose)}), so the nodes' keys or "
+                f"a change has not finished ({replace_unprintable(rename_commands(current.purpose))}), "
+                "so the nodes' keys or "
                 "configurations may differ; wait for it, repeat its command there, or abandon it with --force",
                 code="in-maintenance",
             )

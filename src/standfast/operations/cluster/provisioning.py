@@ -105,7 +105,7 @@ def launch_nodes(context: ClusterContext, facts: Facts) -> None:
         engine = (
             () if facts[node].is_enabled is None else ("--engine", "corosync")
         )  # as the unit does at boot
-        context.access.run(node, "up", "--no-wait", *engine)
+        context.access.run(node, "node", "start", "--no-wait", *engine)
 
     if stopped := list_stopped_nodes(facts):
         context.reporter.report(f"Starting {', '.join(stopped)}")
@@ -113,12 +113,17 @@ def launch_nodes(context: ClusterContext, facts: Facts) -> None:
 
 
 def stop_nodes(context: ClusterContext, nodes: Collection[str], *options: str) -> None:
-    """Run `standfast node stop` on the nodes. Raises StandfastError."""
-    context.access.map(
-        nodes,
-        lambda node: context.access.run(node, "down", *options, timeout_s=None),
-        make_stop_reporter(context, nodes),
-    )
+    """Run `standfast node stop` on the nodes, whose losses the caller has checked. Raises StandfastError."""
+
+    def stop(node: str) -> None:
+        try:
+            context.access.run(node, "node", "stop", "--no-check", *options, timeout_s=None)
+        except StandfastError as error:
+            if 'unknown option "--no-check"' not in str(error):
+                raise
+            context.access.run(node, "down", *options, timeout_s=None)  # it runs 0.4.0
+
+    context.access.map(nodes, stop, make_stop_reporter(context, nodes))
 
 
 def make_stop_reporter(context: ClusterContext, nodes: Collection[str]) -> Callable[[], None]:

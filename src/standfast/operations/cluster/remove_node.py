@@ -192,4 +192,4 @@ def _begin_removal(context: ClusterContext, name: str) -> None:
 def _undo_stop(context: ClusterContext, before: preflight.Facts) -> None:
     for name, found in before.items():
         if found.is_running and node_list.is_configured(context, name):
-            context.access.run(name, "up", "--no-wait")
+            context.access.run(name, "node", "start", "--no-wait")

@@ -85,6 +85,6 @@ def _recover_lost_members(context: ClusterContext, members: list[str]) -> None:
     except StandfastError:
         lost = [node for node in list_lost(fetch_status(context)) if not access.is_local(node)]
         context.reporter.report(f"Restarting corosync and the daemon on {', '.join(lost)}")
-        access.map(lost, lambda node: access.run(node, "down", "--keep-services"))
-        access.map(lost, lambda node: access.run(node, "up", "--no-wait", timeout_s=JOIN_S_MAX))
+        access.map(lost, lambda node: access.run(node, "node", "stop", "--keep-services"))
+        access.map(lost, lambda node: access.run(node, "node", "start", "--no-wait", timeout_s=JOIN_S_MAX))
         await_status(context, describe_lost, JOIN_S_MAX, started=members)

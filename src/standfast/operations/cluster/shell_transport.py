@@ -207,7 +207,7 @@ class ShellTransport:
 
     def _test_route(self, node: str, route: _Route) -> str:
         # --version starts faster, but a management agent accepts only subcommands.
-        probe = ("version", "--help") if route.kind == "agent" else ("--version",)
+        probe = ("cluster", "version", "--help") if route.kind == "agent" else ("--version",)
         arguments = ("-c", "true") if node in self._plain_hosts else probe
         output = self._run_on_route(node, route, NodeCommand(arguments), Event())
         last_line = output.stderr.strip().rpartition("\n")[2] or f"exit status {output.status}"

@@ -122,7 +122,8 @@ class NodeAccess:
         )
         if output.status:
             error = output.stderr.strip() or output.stdout.strip() or f"exit status {output.status}"
-            raise StandfastError(f'{node}: "standfast {arguments[0]}" failed: {error}', code="step-failed")
+            name = " ".join(word for word in arguments[:2] if not word.startswith("-"))
+            raise StandfastError(f'{node}: "standfast {name}" failed: {error}', code="step-failed")
         return output.stdout
 
     def run_step(

@@ -200,7 +200,7 @@ class ClusterModule:
         enables = arguments.get_boolean("enable_services", default=True)
         all_start = arguments.get_boolean("cluster_startup", default=False)
         waits = ("--no-wait",) if all_start else ("--wait-quorum", str(QUORUM_S))
-        await run_checked(self._machine, "standfast", "up", "--json", *waits)
+        await run_checked(self._machine, "standfast", "node", "start", "--json", *waits)
         if enables:
             await self._set_start_at_boot("enable")
         return ()
@@ -211,7 +211,7 @@ class ClusterModule:
         # Differs from ricci: with cluster_shutdown no service is disabled first, since it would stay so after the next
         # start. Nodes that leave at the same time do not hand their services to each other.
         alone = () if arguments.get_boolean("cluster_shutdown", default=False) else ("--remove",)
-        await run_checked(self._machine, "standfast", "down", "--json", *alone)
+        await run_checked(self._machine, "standfast", "node", "stop", "--no-check", "--json", *alone)
         if disables:
             await self._set_start_at_boot("disable")
         if purges:

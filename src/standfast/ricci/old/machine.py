@@ -54,7 +54,7 @@ class Machine(Protocol):
 
 
 class _UpDownResult(Struct):
-    """The last line of `standfast up --json` and `down --json`."""
+    """The last line of `standfast node start --json` and `node stop --json`."""
 
     text: str = ""
 

@@ -18,7 +18,8 @@ DESCRIPTIONS = {
 }
 SETS = {"Cluster Base": MEMBERSHIP, "Cluster Service Manager": MANAGER}
 
-_UP, _DOWN = ("standfast", "up", "--json", "--no-wait"), ("standfast", "down", "--json")
+_UP = ("standfast", "node", "start", "--json", "--no-wait")
+_DOWN = ("standfast", "node", "stop", "--no-check", "--json")
 _WORK = {
     "start": (_UP,),
     "stop": (_DOWN,),

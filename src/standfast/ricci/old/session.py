@@ -77,7 +77,7 @@ class Close(Struct, frozen=True, tag=True):
 
 
 class CheckPairingCode(Struct, frozen=True, tag=True):
-    """See whether this is the code that `standfast pair` has printed; PairingCodeChecked comes back."""
+    """See whether this is the code that `standfast node pair` has printed; PairingCodeChecked comes back."""
 
     code: str
 

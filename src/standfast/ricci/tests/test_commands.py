@@ -42,13 +42,15 @@ def test_file_of_the_console_is_read_under_a_name_that_says_nothing_of_the_node(
         found = json.loads(
             (
                 await whole(
-                    await commands.start_command(call("standfast", "ports", "--json", "-", stdin=CONF), ANNA)
+                    await commands.start_command(
+                        call("standfast", "cluster", "ports", "--json", "-", stdin=CONF), ANNA
+                    )
                 )
             )[0]
         )
         assert found[0]["port"] == 5405
         text, status = await whole(
-            await commands.start_command(call("standfast", "ports", "-", stdin="<cluster/>"), ANNA)
+            await commands.start_command(call("standfast", "cluster", "ports", "-", stdin="<cluster/>"), ANNA)
         )
         assert (text.partition(" ")[0], status) == ("cluster.conf:1:1:", 1)
 
@@ -59,13 +61,13 @@ def test_file_of_the_console_is_read_under_a_name_that_says_nothing_of_the_node(
 @pytest.mark.parametrize(
     ("command", "rights", "code"),
     [
-        (("standfast", "check", "/etc/shadow"), frozenset(Right), "ricci-command"),
-        (("standfast", "check", "../etc/shadow"), frozenset(Right), "ricci-command"),
+        (("standfast", "config", "check", "/etc/shadow"), frozenset(Right), "ricci-command"),
+        (("standfast", "config", "check", "../etc/shadow"), frozenset(Right), "ricci-command"),
         (("standfast", "report", "--html", "/etc/motd"), frozenset(Right), "ricci-command"),
         (("standfast", "config", "show", "--show-secrets"), frozenset(Right), "ricci-command"),
         (("standfast", "config", "--show-s", "show"), frozenset({Right.VIEW}), "ricci-command"),
-        (("standfast", "history", "--o=web"), frozenset({Right.VIEW}), "ricci-right"),
-        (("standfast", "keygen"), frozenset(Right), "ricci-command"),
+        (("standfast", "report", "--events", "--o=web"), frozenset({Right.VIEW}), "ricci-right"),
+        (("standfast", "cluster", "keygen"), frozenset(Right), "ricci-command"),
         (("clustat", "a\0b"), frozenset(Right), "ricci-command"),
         (("clustat", *"x" * 100), frozenset(Right), "ricci-command"),
         (("clusvcadm", "-d", "web"), frozenset({Right.VIEW, Right.CONFIG}), "ricci-right"),

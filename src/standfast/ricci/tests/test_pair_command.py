@@ -26,11 +26,11 @@ def _place(tmp_path: Path) -> RicciPaths:
 
 
 def run(place: RicciPaths, *argv: str, to_do: str = "") -> tuple[int, str, str]:
-    """Run `standfast pair`, where `to_do` is left for the agent to run."""
+    """Run `standfast node pair`, where `to_do` is left for the agent to run."""
     out, err = io.StringIO(), io.StringIO()
     environ = {"STANDFAST_PREFIX": place.node.prefix, "CMAN_NODENAME": "vapp1"}
     return (
-        dispatch_command("standfast pair", argv, out, err, environ, switch_on=lambda: to_do),
+        dispatch_command("standfast node pair", argv, out, err, environ, switch_on=lambda: to_do),
         out.getvalue(),
         err.getvalue(),
     )

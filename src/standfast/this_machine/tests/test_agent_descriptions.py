@@ -69,7 +69,7 @@ def test_check_knows_an_agent_by_its_metadata_whatever_its_file_is_called(tmp_pa
         f'<rm><service name="s">{resources}</service></rm></cluster>'
     )
     seeing = ("unshare", "--mount", "sh", "-ec", f'mount --bind "$0" {AGENT_DIRECTORY}; exec "$@"', folder)
-    check = (*seeing, Path(sys.prefix, "bin/standfast"), "check", tmp_path / "conf")
+    check = (*seeing, Path(sys.prefix, "bin/standfast"), "config", "check", tmp_path / "conf")
     said = subprocess.run(
         check, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
     ).stdout

@@ -1,4 +1,4 @@
-"""`standfast check` compares clones with the agents of the package resource-agents."""
+"""`standfast config check` compares clones with the agents of the package resource-agents."""
 
 import os
 

@@ -449,7 +449,7 @@ class Moves(Struct, frozen=True, tag="moves"):
 
     moves: tuple[Move, ...]
     refusal: str = ""
-    objections: tuple[Objection, ...] = ()  # added by `standfast drain`: why the node must stay up
+    objections: tuple[Objection, ...] = ()  # added by `standfast node standby`: why the node must stay up
     losses: tuple[Loss, ...] = ()  # likewise: why the standby needs --force
 
 

@@ -39,5 +39,4 @@ class BulkOutput(Struct, frozen=True, kw_only=True):
 
 def is_bulk_capable(words: Sequence[str]) -> bool:
     """Return True if a command line names a command that takes several services and can be interrupted safely."""
-    is_service_verb = tuple(words[:3]) in {("standfast", "service", verb) for verb in _VERBS}
-    return is_service_verb or tuple(words[:2]) == ("standfast", "move")
+    return tuple(words[:3]) in {("standfast", "service", verb) for verb in _VERBS}

@@ -6,10 +6,10 @@ from standfast.decoding import UnreadableError, from_json
 from standfast.wire.control.protocol import LINE_BYTES_MAX, Moves, Status
 from standfast.wire.control.rollout import Rollout
 
-START = ("standfast", "rollout", "--reboot", "--no-wait")
-QUERY = ("standfast", "rollout", "--json")
-RESUME = ("standfast", "rollout", "--continue", "--no-wait")
-CANCEL = ("standfast", "rollout", "--cancel")
+START = ("standfast", "cluster", "rollout", "--reboot", "--no-wait")
+QUERY = ("standfast", "cluster", "rollout", "--json")
+RESUME = ("standfast", "cluster", "rollout", "--continue", "--no-wait")
+CANCEL = ("standfast", "cluster", "rollout", "--cancel")
 
 
 def list_rollout_nodes(status: Status) -> tuple[str, ...]:
@@ -27,7 +27,7 @@ def list_rollout_nodes(status: Status) -> tuple[str, ...]:
 
 def build_drain_plan_command(node: str) -> tuple[str, ...]:
     """Return the command that predicts what draining `node` would do."""
-    return "standfast", "drain", node, "-n", "--json"
+    return "standfast", "node", "standby", node, "-n", "--json"
 
 
 def build_start_command(

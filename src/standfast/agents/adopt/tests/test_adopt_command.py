@@ -1,4 +1,4 @@
-"""What standfast adopt refuses before it looks at anything."""
+"""What standfast service adopt refuses before it looks at anything."""
 
 import io
 from pathlib import Path
@@ -11,7 +11,7 @@ from standfast.command_line.dispatch import dispatch_command
 def refusal(*words: str) -> str:
     out, err = io.StringIO(), io.StringIO()
     assert (
-        dispatch_command("standfast adopt", words, out, err),
+        dispatch_command("standfast service adopt", words, out, err),
         out.getvalue(),
         err.getvalue().count("\n"),
     ) == (2, "", 1)

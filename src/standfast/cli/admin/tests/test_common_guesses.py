@@ -33,7 +33,6 @@ def file(tmp_path):
         ("node stop --dry-run", "requires <node>"),
         ("node stop --dry-run --ssh-user me", "missing argument <node>"),
         ("cluster stop --dry-run --without a b", "cannot be combined"),
-        ("down a", 'did you mean "standfast node stop a"'),
         ("config undo", "standfast config rollback"),
         ("service unban a b", "standfast service clear"),
         ("simulate", "standfast forecast"),

@@ -44,7 +44,7 @@ CONF = """\
 </cluster>
 """
 A, B, C = "127.0.0.1", "127.0.0.2", "127.0.0.3"
-LINK = f"link add {A}=127.0.1.1 {B}=127.0.1.2 {C}=127.0.1.3"
+LINK = f"cluster link add {A}=127.0.1.1 {B}=127.0.1.2 {C}=127.0.1.3"
 BMC = f"fence device add bmc ipmilan username=admin passwd@- --node {A} ip=127.0.2.1 --node {B} ip=127.0.2.2"
 
 
@@ -105,8 +105,12 @@ def run(file: Path | None, line: str, *, stdin: str = "", fails: bool = False) -
             '<prefer attribute="a" min="1"/>',
             "constraint remove db prefer attribute=a",
         ),
-        (f"domain add east {A}:5 {B}:7", '"east" ordered="1"', "domain remove east"),
-        (f"domain set db {A} {B} {C}", f'<failoverdomainnode name="{C}"/>', f"domain set db {A} {B}"),
+        (f"constraint domain add east {A}:5 {B}:7", '"east" ordered="1"', "constraint domain remove east"),
+        (
+            f"constraint domain set db {A} {B} {C}",
+            f'<failoverdomainnode name="{C}"/>',
+            f"constraint domain set db {A} {B}",
+        ),
         ("service set web demand.cpu=0", '<demand cpu="0"/>', "service set web demand.cpu="),
         (
             "service set --all max_restarts=3",
@@ -156,7 +160,7 @@ def run(file: Path | None, line: str, *, stdin: str = "", fails: bool = False) -
             "config set logging.QUORUM.debug=",
         ),
         ("config set token=5000", '<totem token="5000"/>', "config set totem.token="),
-        (LINK, '<altname name="127.0.1.3"/>', "link remove 1"),
+        (LINK, '<altname name="127.0.1.3"/>', "cluster link remove 1"),
     ],
 )
 def test_edit_is_idempotent_and_reversible(file: Path, line: str, expected: str, undo: str) -> None:
@@ -189,11 +193,11 @@ def test_edit_is_idempotent_and_reversible(file: Path, line: str, expected: str,
         (f"constraint add db prefer {C}", "may run only on"),
         ("constraint add db after web", "nothing was changed"),
         ("constraint add db colocate", "one other service"),
-        ("domain remove db", "still used by service db"),
-        (f"domain add d {A}:0", "invalid priority"),
+        ("constraint domain remove db", "still used by service db"),
+        (f"constraint domain add d {A}:0", "invalid priority"),
         ("config set tokn=1", 'did you mean "token"'),
-        (f"link add {A}=127.0.1.1", f"add {B}=ADDRESS"),
-        ("link remove 0", "cannot be removed"),
+        (f"cluster link add {A}=127.0.1.1", f"add {B}=ADDRESS"),
+        ("cluster link remove 0", "cannot be removed"),
         (
             "service create a --resource process command=/x copies=2",
             "put copies=VALUE before the first --resource",
@@ -242,13 +246,15 @@ def test_invalid_input_changes_nothing(file: Path, line: str, message: str) -> N
 def test_preference_keeps_the_restriction_and_the_shared_domain(file: Path) -> None:
     run(file, f"constraint add db prefer {B}")
     assert run(file, "constraint list db") == f"db  require  {A} {B}\ndb  prefer   {B}\n"
-    assert json.loads(run(file, "domain list --json"))[0]["nodes"] == {A: None, B: None}
+    assert json.loads(run(file, "constraint domain list --json"))[0]["nodes"] == {A: None, B: None}
     assert 'depend="service:db"' in file.read_text()  # the old domain had the service's name
 
 
 def test_preference_without_failback_makes_every_node_a_member(file: Path) -> None:
     run(file, f"constraint add web prefer {B} nofailback=1")
-    (domain,) = (one for one in json.loads(run(file, "domain list --json")) if one["name"] == "web-nodes")
+    (domain,) = (
+        one for one in json.loads(run(file, "constraint domain list --json")) if one["name"] == "web-nodes"
+    )
     assert domain["nodes"] == {B: "1", A: "100", C: "100"}
     assert f"web  prefer  {B} nofailback=1\n" in run(file, "constraint list web")
     run(file, "constraint remove web prefer")

@@ -1,4 +1,4 @@
-"""standfast ports: how it is called, and what it says of a file that it cannot use."""
+"""standfast cluster ports: how it is called, and what it says of a file that it cannot use."""
 
 import io
 from pathlib import Path
@@ -14,9 +14,9 @@ VALID = (
 
 
 def run_ports(*argv: str) -> tuple[int, str, str]:
-    """Run `standfast ports` and return its exit status and what it wrote."""
+    """Run `standfast cluster ports` and return its exit status and what it wrote."""
     out, err = io.StringIO(), io.StringIO()
-    return standfast.main(["ports", *argv], out, err), out.getvalue(), err.getvalue()
+    return standfast.main(["cluster", "ports", *argv], out, err), out.getvalue(), err.getvalue()
 
 
 @pytest.fixture(name="valid")
@@ -62,14 +62,14 @@ def test_without_a_name_this_nodes_file_is_read(tmp_path: Path, monkeypatch: pyt
 @pytest.mark.parametrize(
     ("argv", "words"),
     [
-        (("a", "b"), "standfast ports: unexpected argument"),
+        (("a", "b"), "standfast cluster ports: unexpected argument"),
         (("--json", "--nftables"), "cannot be combined with"),
-        (("--xml",), 'standfast ports: unknown option "--xml"'),
+        (("--xml",), 'standfast cluster ports: unknown option "--xml"'),
     ],
 )
 def test_wrong_usage_is_told_and_exits_255(argv: tuple[str, ...], words: str) -> None:
     status, out, err = run_ports(*argv)
-    assert (status, out, words in err, "usage: standfast ports" in err) == (255, "", True, True)
+    assert (status, out, words in err, "usage: standfast cluster ports" in err) == (255, "", True, True)
 
 
 @pytest.mark.parametrize("form", ["--nftables", "--firewalld"])

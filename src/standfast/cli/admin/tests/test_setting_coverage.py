@@ -39,7 +39,7 @@ CONF = f"""\
 </cluster>
 """
 ANY = "*"  # stands for the attributes of an element that takes any
-LINK = f"link add {A}=127.0.1.1 {B}=127.0.1.2 {C}=127.0.1.3"
+LINK = f"cluster link add {A}=127.0.1.1 {B}=127.0.1.2 {C}=127.0.1.3"
 DEVICE = "fence device add d fence_manual"
 
 # By element, or by ELEMENT@ATTRIBUTE. {} becomes ATTRIBUTE=VALUE, and replaces a setting of that name in the command.

@@ -89,7 +89,7 @@ def test_example_is_complete_and_has_no_findings(files: command.ConfigPaths, tmp
     file = tmp_path / "example.conf"
     file.write_text(text)
     out = io.StringIO()
-    assert (status, dispatch_command("standfast check", [str(file)], out, out), out.getvalue()) == (
+    assert (status, dispatch_command("standfast config check", [str(file)], out, out), out.getvalue()) == (
         0,
         0,
         "Configuration validates\n",

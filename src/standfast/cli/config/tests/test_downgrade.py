@@ -25,7 +25,9 @@ def asked(folder: Path, services: str | None, release: str = "0.1.0", settings: 
         (folder / "etc/cluster").mkdir(parents=True)
         (folder / "etc/cluster/cluster.conf").write_text(CONF.format(settings, services))
     environ, err = {"STANDFAST_PREFIX": str(folder)}, io.StringIO()
-    status = dispatch_command("standfast version", ["--back-to", release], io.StringIO(), err, environ)
+    status = dispatch_command(
+        "standfast cluster version", ["--back-to", release], io.StringIO(), err, environ
+    )
     return status, err.getvalue()
 
 

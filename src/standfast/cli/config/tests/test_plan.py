@@ -1,4 +1,4 @@
-"""standfast plan and apply: what they show, what they ask, and what they say of each end."""
+"""standfast config plan and apply: what they show, what they ask, and what they say of each end."""
 
 import io
 from pathlib import Path
@@ -103,10 +103,10 @@ def run(
     out, err = io.StringIO(), io.StringIO()
     argv = [*options, str(file)]
     if word == "plan":
-        status = dispatch_command("standfast plan", argv, out, err, ask=daemon, see=unseen)
+        status = dispatch_command("standfast config plan", argv, out, err, ask=daemon, see=unseen)
     else:
         status = dispatch_command(
-            "standfast apply", argv, out, err, ask=daemon, see=unseen, stdin=io.StringIO(f"{said}\n")
+            "standfast config apply", argv, out, err, ask=daemon, see=unseen, stdin=io.StringIO(f"{said}\n")
         )
     return status, out.getvalue().replace(str(file), "FILE"), err.getvalue().replace(str(file), "FILE")
 
@@ -122,7 +122,10 @@ def test_plan_tells_what_the_checks_of_this_machine_find(tmp_path: Path) -> None
     file.write_text(CONF)
     out, err = io.StringIO(), io.StringIO()
     bare = replace(NO_MACHINE_FACTS, fence_agents=frozenset())
-    assert dispatch_command("standfast plan", [str(file)], out, err, ask=Daemon(), see=lambda _: bare) == 0
+    assert (
+        dispatch_command("standfast config plan", [str(file)], out, err, ask=Daemon(), see=lambda _: bare)
+        == 0
+    )
     assert "warning: fence device p: fence_lab is not installed here" in err.getvalue()
 
 
@@ -150,7 +153,7 @@ def test_answer_for_programs_is_json(tmp_path: Path, word: str) -> None:
 def test_apply_shows_the_plan_and_does_nothing_without_a_yes(tmp_path: Path) -> None:
     daemon = Daemon()
     status, out, err = run(tmp_path, "apply", daemon=daemon)
-    assert (status, err, daemon.proposed) == (1, "standfast apply: nothing was done\n", [])
+    assert (status, err, daemon.proposed) == (1, "standfast config apply: nothing was done\n", [])
     assert out.startswith(SHOWN)
     status, out, err = run(tmp_path, "apply", daemon=daemon, said="yes")
     assert (status, err, daemon.proposed) == (0, "", ["1f"])
@@ -177,7 +180,7 @@ def test_apply_of_a_plan_that_was_seen_does_not_ask(tmp_path: Path) -> None:
 def test_refusal_says_why(tmp_path: Path, answer: Answer, text: str) -> None:
     assert run(tmp_path, "plan", daemon=Daemon(answer)) == (1, "", text)
     told = run(tmp_path, "apply", "--yes", daemon=Daemon(update=answer))
-    assert (told[0], told[2]) == (1, text.replace("FILE", "standfast apply"))
+    assert (told[0], told[2]) == (1, text.replace("FILE", "standfast config apply"))
 
 
 def test_file_that_cannot_be_used_is_not_proposed(tmp_path: Path) -> None:
@@ -185,7 +188,10 @@ def test_file_that_cannot_be_used_is_not_proposed(tmp_path: Path) -> None:
     assert (status, "FILE has errors; nothing was done" in err) == (1, True)
     out = io.StringIO()
     assert (
-        dispatch_command("standfast plan", [str(tmp_path / "none")], out, out, ask=Daemon(), see=unseen) == 1
+        dispatch_command(
+            "standfast config plan", [str(tmp_path / "none")], out, out, ask=Daemon(), see=unseen
+        )
+        == 1
     )
     assert "cannot read: No such file or directory" in out.getvalue()
 
@@ -193,7 +199,7 @@ def test_file_that_cannot_be_used_is_not_proposed(tmp_path: Path) -> None:
 def test_daemon_that_is_not_there_and_an_impatient_person(tmp_path: Path) -> None:
     gone = Daemon()
     gone.fails = UnreachableError("nobody answers", code="daemon-down")
-    assert run(tmp_path, "plan", daemon=gone) == (1, "", "standfast plan: nobody answers\n")
+    assert run(tmp_path, "plan", daemon=gone) == (1, "", "standfast config plan: nobody answers\n")
     gone.fails = KeyboardInterrupt()
     status, _, err = run(tmp_path, "apply", "--yes", daemon=gone)
     assert (status, "will continue" in err) == (130, True)
@@ -204,10 +210,10 @@ def test_daemon_that_is_not_there_and_an_impatient_person(tmp_path: Path) -> Non
 )
 def test_wrong_use_is_told_with_the_usage(argv: list[str]) -> None:
     out, err = io.StringIO(), io.StringIO()
-    assert dispatch_command("standfast plan", argv, out, err, ask=Daemon(), see=unseen) == 1
-    assert "usage: standfast plan [--json] [--verbose] <file>" in err.getvalue()
-    assert dispatch_command("standfast apply", ["--help"], out, err, ask=Daemon(), see=unseen) == 0
-    assert out.getvalue().startswith("usage: standfast apply [<options>] <file>")
+    assert dispatch_command("standfast config plan", argv, out, err, ask=Daemon(), see=unseen) == 1
+    assert "usage: standfast config plan [--json] [--verbose] <file>" in err.getvalue()
+    assert dispatch_command("standfast config apply", ["--help"], out, err, ask=Daemon(), see=unseen) == 0
+    assert out.getvalue().startswith("usage: standfast config apply [<options>] <file>")
 
 
 def test_apply_for_a_program_needs_a_decision(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""standfast reconfigure: what it shows, what it asks, and what it says of each end."""
+"""standfast config apply --full-stop: what it shows, what it asks, and what it says of each end."""
 
 import io
 from collections.abc import Callable
@@ -102,7 +102,7 @@ def _file(tmp_path: Path) -> str:
 def ran(daemon: Daemon, *argv: str, says: str = "no") -> tuple[int, str, str]:
     out, err = io.StringIO(), io.StringIO()
     status = dispatch_command(
-        "standfast reconfigure", argv, out, err, ask=daemon, stdin=io.StringIO(f"{says}\n")
+        "standfast config apply --full-stop", argv, out, err, ask=daemon, stdin=io.StringIO(f"{says}\n")
     )
     return status, out.getvalue(), err.getvalue()
 
@@ -113,7 +113,7 @@ def test_plan_is_shown_and_nothing_is_done_without_a_yes(file: str) -> None:
     assert (status, out, err) == (
         1,
         PLAN.format(file=file) + PROMPT,
-        "standfast reconfigure: nothing was done\n",
+        "standfast config apply --full-stop: nothing was done\n",
     )
     assert [type(call) for call in daemon.calls] == [GetStatus, GetChanges]
 
@@ -141,12 +141,12 @@ def test_change_that_needs_no_stop_is_left_to_config_apply(file: str) -> None:
 @pytest.mark.parametrize(
     ("daemon", "text"),
     [
-        (Daemon(status=Failure(code="x", text="not now")), "standfast reconfigure: not now\n"),
+        (Daemon(status=Failure(code="x", text="not now")), "standfast config apply --full-stop: not now\n"),
         (Daemon(status=Acknowledged()), "unexpected response from the daemon; restart it\n"),
         (Daemon(status=replace(MEMBERS, quorate=False)), "this node has no quorum or is still joining"),
         (
             Daemon(changes=UpdateRejected(reason="not-newer", findings=("version 5 is too old",))),
-            "version 5 is too old\nstandfast reconfigure: refused (not-newer); nothing was stopped\n",
+            "version 5 is too old\nstandfast config apply --full-stop: refused (not-newer); nothing was stopped\n",
         ),
         (
             Daemon(changes=UnreachableError("/x: nobody", code="daemon-down")),
@@ -154,7 +154,7 @@ def test_change_that_needs_no_stop_is_left_to_config_apply(file: str) -> None:
         ),
         (
             Daemon(end=UpdateRejected(reason="not-written", findings=("vapp2: disk full",))),
-            "vapp2: disk full\nstandfast reconfigure: refused (not-written); nothing was stopped\n",
+            "vapp2: disk full\nstandfast config apply --full-stop: refused (not-written); nothing was stopped\n",
         ),
         (
             Daemon(end=UnreachableError("/x: it went away", code="daemon-died")),
@@ -183,7 +183,7 @@ def test_file_with_an_error_is_not_even_shown_to_the_daemon(tmp_path: Path) -> N
 
 
 def test_wrong_words_are_told_with_the_usage() -> None:
-    assert ran(Daemon(), "--help")[1].startswith("usage: standfast reconfigure [--yes] <file>")
+    assert ran(Daemon(), "--help")[1].startswith("usage: standfast config apply --full-stop <file> [--yes]")
     assert ran(Daemon())[0] == 1
     assert 'unexpected argument "b"' in ran(Daemon(), "a", "b")[2]
     assert ran(Daemon(), "--force", "a")[0] == 1

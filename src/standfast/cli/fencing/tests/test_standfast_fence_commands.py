@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 import pytest
-from msgspec import json
 from msgspec.structs import replace
 from tests.golden.transcript import difference, title_of, transcript
 
+from standfast.cli.fencing.standfast_fence import fetch_node_fencing, render_fencing_explanation
 from standfast.cli.rhcs import fence_node, fence_tool
 from standfast.cli.tests.daemon_double import STATUS
 from standfast.command_line.dispatch import dispatch_command
@@ -193,11 +193,13 @@ def told(words: Sequence[str], daemon: Daemon, answers: str = "") -> tuple[str, 
             status = fence_tool.main(words[1:], daemon, out, err, lambda _: None)
         case "fence_node":
             status = fence_node.main(words[1:], daemon, out, err)
+        case "standfast" if words[1] == "why":  # only the daemon's part of the answer, without the event log
+            out.write(render_fencing_explanation(fetch_node_fencing(daemon, words[3])))
+            status = 0
         case _:
             clock = {"sleep": lambda _: None} if "drill" in words else {}
-            rest = ["why", *words[2:]] if words[1] == "why-fenced" else words[2:]
             status = dispatch_command(
-                "standfast fence", rest, out, err, ask=daemon, stdin=io.StringIO(answers), **clock
+                "standfast fence", words[2:], out, err, ask=daemon, stdin=io.StringIO(answers), **clock
             )
     return out.getvalue(), err.getvalue(), status
 
@@ -235,15 +237,15 @@ CASES: dict[str, tuple[str, tuple[Answer | UnreachableError, ...]]] = {
     "check": ("standfast fence check", (PROVEN,)),
     "check-swapped": ("standfast fence check --last", (SWAPPED,)),
     "check-unknown-node": ("standfast fence check vapp9", (PROVEN,)),
-    "why": ("standfast why-fenced vapp2", (WELL,)),
-    "why-came-back": ("standfast why-fenced vapp3", (FENCING,)),
-    "why-not-yet": ("standfast why-fenced vapp3", (replace(FENCING, history=()),)),
+    "why": ("standfast why --node vapp2", (WELL,)),
+    "why-came-back": ("standfast why --node vapp3", (FENCING,)),
+    "why-not-yet": ("standfast why --node vapp3", (replace(FENCING, history=()),)),
     "why-declared-off": (
-        "standfast why-fenced vapp2",
+        "standfast why --node vapp2",
         (replace(WELL, history=(replace(FENCED, how="override", text="", runs=()),)),),
     ),
-    "why-by-hand": ("standfast why-fenced vapp2", (DRILLED,)),
-    "why-never": ("standfast why-fenced vapp1", (WELL,)),
+    "why-by-hand": ("standfast why --node vapp2", (DRILLED,)),
+    "why-never": ("standfast why --node vapp1", (WELL,)),
     "drill-aborted": ("standfast fence drill vapp2", (Acknowledged(),)),
     "drill-refused": (
         "standfast fence drill vapp2",
@@ -293,10 +295,9 @@ def test_json_is_the_daemons_answer(words: str) -> None:
     assert (out.startswith("{"), status) == (True, 0)
 
 
-def test_json_tells_a_victim_from_what_was_fenced_before() -> None:
-    out, _, _ = told(["standfast", "why-fenced", "vapp3", "--json"], Daemon(FENCING))
-    found = json.decode(out.encode())
-    assert (found["now"]["view_id"], found["last"]["how"]) == (12, "member")
+def test_pending_fencing_is_reported_apart_from_the_last_one() -> None:
+    found = fetch_node_fencing(Daemon(FENCING), "vapp3")
+    assert (found.now.view_id, found.last.how) == (12, "member")
 
 
 def test_dump_asks_for_the_history() -> None:

@@ -1,4 +1,4 @@
-"""standfast history on a node that was away: what its daemon remembers, and what the others have told since."""
+"""standfast report --events on a node that was away: what its daemon remembers, and what the others have told since."""
 
 import io
 from pathlib import Path
@@ -41,7 +41,9 @@ def events(folder: Path, answer: Answer | BaseException, *argv: str) -> tuple[in
     (ledger / make_log_file_name(START_MS // DAY_MS, 1)).write_bytes(b"".join(map(encode_line, LINES)))
     out = io.StringIO()
     here = QueryContext(str(folder), lambda: START_MS + 60_000)
-    status = dispatch_command("standfast history", argv, out, io.StringIO(), ask=Answers(answer), here=here)
+    status = dispatch_command(
+        "standfast report --events", argv, out, io.StringIO(), ask=Answers(answer), here=here
+    )
     return status, [" ".join(line.split()[2:]) for line in out.getvalue().splitlines()]
 
 

@@ -88,7 +88,9 @@ def test_bad_input_is_refused(node: Path, options: str, message: str) -> None:
 def test_events_are_limited_to_a_period(node: Path) -> None:
     out, here = io.StringIO(), QueryContext(str(node), lambda: START_MS + 60_000)
     options = ["--since", "2s", "--until", "31s", "--json"]
-    dispatch_command("standfast history", options, out, out, ask=lambda *_, **__: History(()), here=here)
+    dispatch_command(
+        "standfast report --events", options, out, out, ask=lambda *_, **__: History(()), here=here
+    )
     events = [one["event"] for one in json.decode(out.getvalue())["lines"]]
     assert events == ["member.lost", "fence.victim", "fence.failed"]
 

@@ -1,4 +1,4 @@
-"""standfast why and why-not: what they ask, and what they say of one night, with and without a daemon."""
+"""standfast why: what it asks, and what it says of one night, with and without a daemon."""
 
 import io
 import json
@@ -200,12 +200,12 @@ def test_without_quorum_the_reason_is_told_and_the_rest_of_the_answer(here: Quer
     ],
 )
 def test_why_not_is_one_line(here: QueryContext, argv: tuple[str, ...], said: str) -> None:
-    status, out, err = asked(here, "VirtualHTTP", *argv, word="why-not")
+    status, out, err = asked(here, "VirtualHTTP", *argv)
     assert (status, out, err) == (0, f"service:VirtualHTTP was not on {argv[0].lower()}: {said}\n", "")
 
 
 def test_why_not_where_it_is_says_that(here: QueryContext) -> None:
-    _, out, _ = asked(here, "VirtualHTTP", "vapp2", "--at", "04:00", word="why-not")
+    _, out, _ = asked(here, "VirtualHTTP", "vapp2", "--at", "04:00")
     assert out.startswith("service:VirtualHTTP was running on vapp2 at")
 
 
@@ -227,7 +227,7 @@ def test_json_keeps_its_keys_and_has_more(here: QueryContext) -> None:
         (("ftp", "--at", "4:00"), "why", 'no service "service:ftp"; known services: service:VirtualHTTP'),
         (
             ("VirtualHTTP", "v9", "--at", "4:00"),
-            "why-not",
+            "why",
             'there is no node "v9"; choose one of: vapp1, vapp2, vapp3',
         ),
         (("VirtualHTTP", "--at", "0:30"), "why", "this node's event log begins at 1970-01-01 01:00:00"),
@@ -353,13 +353,12 @@ def test_service_that_is_older_than_the_ledger_is_told_from_the_history(tmp_path
 
 def test_service_and_node_ask_why_it_is_not_there(here: QueryContext) -> None:
     words = ("VirtualHTTP", "vapp3", "--at", "02:30")
-    assert asked(here, *words) == asked(here, *words, word="why-not")
     assert "not on vapp3" in asked(here, *words)[1]
 
 
 def test_node_asks_why_it_was_fenced(here: QueryContext) -> None:
     answer = asked(here, "vapp1", "--at", "04:00")
-    assert answer == asked(here, "vapp1", "--at", "04:00", word="why-fenced")
+    assert answer == asked(here, "vapp1", "--at", "04:00", word="why --node")
     assert "vapp1 was lost at 1970-01-01 03:12:04" in answer[1]
 
 

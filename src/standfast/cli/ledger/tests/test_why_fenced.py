@@ -1,4 +1,4 @@
-"""standfast why-fenced: the last fencing, the one before a moment, and what is told without a daemon."""
+"""standfast why --node: the last fencing, the one before a moment, and what is told without a daemon."""
 
 import io
 import json
@@ -38,7 +38,7 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> QueryContext:
 def asked(here: QueryContext, *argv: str) -> tuple[int, str, str]:
     out, err = io.StringIO(), io.StringIO()
     return (
-        dispatch_command("standfast why-fenced", argv, out, err, ask=Answers(DOWN), here=here),
+        dispatch_command("standfast why --node", argv, out, err, ask=Answers(DOWN), here=here),
         out.getvalue(),
         err.getvalue(),
     )
@@ -56,7 +56,7 @@ def test_fencing_before_a_moment_is_told_by_the_ledger_alone(here: QueryContext)
 
 def test_without_a_daemon_the_last_fencing_is_what_the_ledger_knows(here: QueryContext) -> None:
     status, out, err = asked(here, "vapp1")
-    assert (status, err) == (1, "standfast why-fenced: /x: nobody answers\n")
+    assert (status, err) == (1, "standfast why --node: /x: nobody answers\n")
     assert out.startswith("vapp1 was last known to be offline")
     assert "\nvapp1 was lost at 2026-12-22 23:50:00" in out
     assert "Success: Powered OFF" in out
@@ -99,6 +99,6 @@ def test_last_contact_is_before_the_detection_of_the_loss(here: QueryContext) ->
         )
     )
     out = io.StringIO()
-    assert dispatch_command("standfast why-fenced", ["vapp1"], out, out, ask=daemon, here=here) == 0
+    assert dispatch_command("standfast why --node", ["vapp1"], out, out, ask=daemon, here=here) == 0
     assert "contact  last at 2026-12-22 23:49:52\n" in out.getvalue()
     assert "took     2.0 s from node loss" in out.getvalue()  # not less than the 1.9 s of its attempt

@@ -39,14 +39,14 @@ def test_join_with_a_file_that_is_not_valid_is_refused(conf: Path) -> None:
 def test_join_starts_the_node(conf: Path) -> None:
     world = World(always(GONE), str(conf))
     assert world.run("join", "-n", "vapp1", "-c", "VMCluster") == 0
-    assert (world.programs, world.said) == ([("up", "--no-wait", "--name", "vapp1")], ("", ""))
+    assert (world.programs, world.said) == ([("node start", "--no-wait", "--name", "vapp1")], ("", ""))
 
 
 def test_join_says_why_the_node_does_not_start(conf: Path) -> None:
     world = World(always(GONE), str(conf))
     world.failure = "/etc/cluster/authkey: No such file or directory"
     assert world.run("join", "-w") == 1
-    assert world.programs == [("up", "--no-wait")]
+    assert world.programs == [("node start", "--no-wait")]
     assert world.said == ("", "cman_tool: cannot join: /etc/cluster/authkey: No such file or directory\n")
 
 

@@ -231,10 +231,10 @@ def test_wait_ends_when_the_daemon_goes_away() -> None:
 def test_leave_ends_corosync_as_well() -> None:
     world = World(always(Progress("it leaves"), Acknowledged()))
     assert world.run("leave") == 0
-    assert world.programs == [("begin", "down", "--after-leave")]
+    assert world.programs == [("begin", "node stop", "--after-leave")]
     world = World(in_turn(Acknowledged(), GONE))
     assert world.run("-w", "leave") == 0
-    assert world.programs == [("down", "--after-leave")]
+    assert world.programs == [("node stop", "--after-leave")]
     world = World(in_turn(Acknowledged(), GONE))
     world.failure = "corosync, process 7, did not end within 60 s"
     assert world.run("-w", "leave") == 1

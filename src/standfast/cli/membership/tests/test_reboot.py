@@ -1,4 +1,4 @@
-"""standfast reboot lets systemd restart the machine, and no other one."""
+"""standfast node reboot lets systemd restart the machine, and no other one."""
 
 import io
 from pathlib import Path
@@ -13,7 +13,12 @@ def reboot(folder: Path, *words: str, **environ: str) -> tuple[int, str]:
     program.chmod(0o755)
     out = io.StringIO()
     return dispatch_command(
-        "standfast reboot", words, out, out, {"PATH": f"{folder}:/usr/bin:/bin", **environ}, booted=folder
+        "standfast node reboot",
+        words,
+        out,
+        out,
+        {"PATH": f"{folder}:/usr/bin:/bin", **environ},
+        booted=folder,
     ), out.getvalue()
 
 

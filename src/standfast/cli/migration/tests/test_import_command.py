@@ -1,4 +1,4 @@
-"""standfast import pacemaker on files."""
+"""standfast cluster import pacemaker on files."""
 
 import io
 import json
@@ -17,7 +17,7 @@ WEB = (CLUSTERS / "web.xml", "--corosync", CLUSTERS / "corosync.conf")
 
 def run_import(*words):
     out, err = io.StringIO(), io.StringIO()
-    status = dispatch_command("standfast", ["import", "pacemaker", *map(str, words)], out, err)
+    status = dispatch_command("standfast", ["cluster", "import", "pacemaker", *map(str, words)], out, err)
     return status, out.getvalue(), err.getvalue()
 
 

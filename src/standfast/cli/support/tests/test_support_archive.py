@@ -49,7 +49,7 @@ def run(prefix: Path, *words: str, answer: bool = True) -> tuple[int, str, str]:
     out, err = io.StringIO(), io.StringIO()
     here = QueryContext(str(prefix), lambda: 1_797_989_533_000)
     status = dispatch_command(
-        "standfast support",
+        "standfast report --bundle",
         words,
         out,
         err,
@@ -69,7 +69,7 @@ def test_every_password_of_this_machine_is_known(prefix: Path) -> None:
 
 def test_who_says_no_gets_no_file(prefix: Path) -> None:
     status, out, err = run(prefix, str(prefix / "a.tar.gz"), answer=False)
-    assert (status, err) == (1, "standfast support: nothing was written\n")
+    assert (status, err) == (1, "standfast report --bundle: nothing was written\n")
     assert "Passwords are redacted." in out
     assert not list(prefix.glob("*a.tar.gz*"))
 

@@ -7,7 +7,6 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.command_line.remote_access import convert_to_dry_run, get_required_permission
-from standfast.command_line.table import get_primary_name
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.wire.control.protocol import Status
 from standfast.wire.management.ricci import Right
@@ -17,7 +16,9 @@ from standfast.wire.remedy_names import PRIMARY_COMMANDS
 ANYWHERE = ""  # a command that any member can run
 _JSON_PLANS = (
     "clusvcadm ",
-    *(f"standfast {word} " for word in ("service", "move", "drain", "undrain", "config")),
+    *(f"standfast {word} " for word in ("service", "config")),
+    "standfast node standby",
+    "standfast node unstandby",
 )
 # By action: the protocol version of the release that gave its command the option --force.
 _FORCIBLE_SINCE = {
@@ -141,7 +142,7 @@ def format_equivalent_command(cluster: ClusterPicture, arguments: tuple[str, ...
         return join(arguments)
     if primary := PRIMARY_COMMANDS.get(join(arguments[:2])):
         return join((*primary.split(), *arguments[2:]))
-    return get_primary_name(join(arguments))
+    return join(arguments)
 
 
 def list_eligible_nodes(status: Status | None) -> tuple[str, ...]:

@@ -234,7 +234,7 @@ async def _predict_bulk_effects(
         )
     status = get_requested_cluster(visit).status
     if key in ("shutdown", "reboot") and status and status.maintenance is None and may_predict_loss(status):
-        plans = [build_preview(("standfast", "drain", node)) for node in several.subjects]
+        plans = [build_preview(("standfast", "node", "standby", node)) for node in several.subjects]
         if losses := [loss for found in await _predict_separately(visit, plans) for loss in found.losses]:
             if several.is_forced:
                 return replace(several, notes=(*several.notes, *(loss.text for loss in losses))), None

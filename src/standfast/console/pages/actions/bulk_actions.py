@@ -168,7 +168,7 @@ def plan_bulk_node_action(cluster: ClusterPicture, key: str, names: Collection[s
     impact = _describe_impact(cluster, key, meant)
     if key in {"drain", "undrain"}:
         if len(meant) == 1 or supports_protocol(cluster, JOINT_DRAIN_SINCE):
-            words = ("standfast", key, *meant)
+            words = ("standfast", "node", "standby" if key == "drain" else "unstandby", *meant, "--yes")
             commands = (BatchCommand(arguments=words, about=", ".join(meant), what=way.what, subjects=meant),)
         else:
             impact += ("A node runs an earlier release, so a service may move more than once.",)

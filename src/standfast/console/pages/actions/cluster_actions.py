@@ -77,7 +77,7 @@ def list_cluster_actions(cluster: ClusterPicture, values: Values = NO_VALUES) ->
         name="",
         verb="Enter maintenance mode",
         title=f"Put {cluster.name} in maintenance mode",
-        arguments=("standfast", "maintenance", "on"),
+        arguments=("standfast", "cluster", "maintenance", "on"),
         notes=(
             "Services keep running, but are not monitored, recovered or moved. No node is fenced.",
             "The mode lasts until you leave it, even if all nodes restart.",
@@ -88,7 +88,7 @@ def list_cluster_actions(cluster: ClusterPicture, values: Values = NO_VALUES) ->
 
 
 def _build_maintenance_exit_action(values: Values) -> Action:
-    command = ("standfast", "maintenance", "off", *(("--force",) if values.get("force") else ()))
+    command = ("standfast", "cluster", "maintenance", "off", *(("--force",) if values.get("force") else ()))
     choices = {"": "Stay in maintenance mode", "yes": "Fence the node, or stop the duplicate"}
     return Action(
         key="maintenance-off",
@@ -206,7 +206,7 @@ def _build_standby_action(cluster: ClusterPicture, name: str, reason: str) -> Ac
         name=name,
         verb="Standby",
         title=f"Put {name} in standby",
-        arguments=("standfast", "drain", name),
+        arguments=("standfast", "node", "standby", name, "--yes"),
         notes=(f"{name} keeps its vote, but runs no services until you end the standby.",),
         is_grave=True,
     )
@@ -241,7 +241,7 @@ def _iter_node_actions(
     in_maintenance = cluster.status is not None and cluster.status.maintenance is not None
     has_checks = supports_protocol(cluster, REPLICATION_CHECK_SINCE)
     force = ("--force",) if has_checks else ()  # a node may stop although a standby would be refused
-    drain_plan = () if in_maintenance else build_preview(("standfast", "drain", name, *force))
+    drain_plan = () if in_maintenance else build_preview(("standfast", "node", "standby", name, *force))
     if says is not None and says.manager and says.online:
         if cluster.status and name in list_nodes_in_maintenance(cluster.status):
             yield Action(
@@ -258,7 +258,7 @@ def _iter_node_actions(
                 name=name,
                 verb="End standby",
                 title=f"End the standby of {name}",
-                arguments=("standfast", "undrain", name),
+                arguments=("standfast", "node", "unstandby", name, "--yes"),
             )
         else:
             yield _build_standby_action(cluster, name, values.get("reason", ""))
@@ -267,7 +267,7 @@ def _iter_node_actions(
             name=name,
             verb="Stop",
             title=f"Stop the cluster on {name}",
-            arguments=("standfast", "node", "stop") if has_checks else ("standfast", "down"),
+            arguments=("standfast", "node", "stop"),
             forecast=drain_plan,
             node=name,
             notes=("In maintenance mode, the node's services keep running.",)
@@ -280,7 +280,7 @@ def _iter_node_actions(
             name=name,
             verb="Reboot",
             title=f"Reboot {name}",
-            arguments=("standfast", "reboot"),
+            arguments=("standfast", "node", "reboot"),
             forecast=drain_plan,
             node=name,
             notes=("In maintenance mode, the node's services stop, and do not start after the boot.",)
@@ -297,7 +297,7 @@ def _iter_node_actions(
                 name=name,
                 verb="Restart daemon",
                 title=f"Restart the daemon on {name}",
-                arguments=("standfast", "daemon", "restart"),
+                arguments=("standfast", "node", "restart-daemon"),
                 node=name,
                 notes=("The daemon restarts with the installed version. Services keep running.",),
             )
@@ -307,7 +307,7 @@ def _iter_node_actions(
             name=name,
             verb="Start",
             title=f"Start the cluster on {name}",
-            arguments=("standfast", "up"),
+            arguments=("standfast", "node", "start"),
             node=name,
             notes=("Services that prefer this node may fail back to it.",),
         )

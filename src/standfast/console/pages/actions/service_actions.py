@@ -74,7 +74,7 @@ def _use_service_command(cluster: ClusterPicture, action: Action) -> Action:
         action = replace(action, notes=(*action.notes, PERMANENT_NOTE if is_supported else TEMPORARY_NOTE))
     if not is_supported:
         return action
-    name = action.arguments[2]  # after clusvcadm's option, or after "standfast move"
+    name = action.arguments[3 if verb == "move" else 2]  # after "service move", or clusvcadm's option
     node = (*(() if verb == "move" else ("--node",)), action.target) if action.target else ()
     wait = _list_wait_options(cluster) if verb in ("enable", "restart", "move") else ()
     arguments = ("standfast", "service", verb, name, *node, *wait)
@@ -140,7 +140,7 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
                 name=name,
                 verb="Switch over" if is_primary else "Move",
                 title=f"Move {'the primary of ' if is_clone else ''}{label} to another node",
-                arguments=("standfast", "move", name, *to),
+                arguments=("standfast", "service", "move", name, *to),
                 targets=elsewhere,
                 target=target,
                 is_grave=get_instance_kind(name) is not InstanceKind.VM,

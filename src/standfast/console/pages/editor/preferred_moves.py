@@ -35,7 +35,7 @@ async def add_preferred_moves(visit: RequestContext, draft: Draft, review: Revie
             continue
         for node in iter_better_nodes(status, service, nodes):
             forecast, _ = await run_json_query(
-                visit, build_preview(("standfast", "move", service, node)), Moves
+                visit, build_preview(("standfast", "service", "move", service, node)), Moves
             )
             if forecast is not None and (steps := list_move_effects(service, node, forecast)):
                 plan, moves[service] = add_plan_steps(plan, steps, forecast.losses), node

@@ -111,7 +111,7 @@ async def _test_device(visit: RequestContext, text: str, device: str, node: str)
     )
     reachable = sorted(picture.name for picture in cluster.nodes if picture.daemon is not None)
     tester = min(reachable, key=lambda name: (name == node, name < node), default="")
-    command = ("standfast", "fence", "test", "-", "--json", f"--node={node}", f"--device={device}")
+    command = ("standfast", "fence", "check", "--file", "-", "--json", f"--node={node}", f"--device={device}")
     rows, error = await run_json_query(
         visit,
         command if node in online else (*command, "--may-be-off"),

@@ -42,10 +42,10 @@ class Nodes(RecordedCommands):
         self.after_refusal = lambda: None
 
     async def run(self, cluster, arguments, asker, *, node="", **options):
-        if arguments[1] == "move" and "-n" not in arguments:
-            self.moves.append(arguments[2:4])
+        if arguments[2] == "move" and "-n" not in arguments:
+            self.moves.append(arguments[3:5])
             return json.encode(self.move_result).decode(), "", 0
-        if arguments[1] != "plan":
+        if arguments[2] != "plan":
             return await super().run(cluster, arguments, asker, node=node, **options)
         self.asked.append(node or "vapp1")
         answer = self.failures.get(self.asked[-1], (json.encode(self.plan).decode(), "", 0))
@@ -55,7 +55,7 @@ class Nodes(RecordedCommands):
 
     async def run_streaming(self, cluster, call, progress):
         self.plan = next(self.later_plans, self.plan)
-        if call.arguments[:4] != ("standfast", "apply", "--plan", self.plan.id):
+        if call.arguments[:5] != ("standfast", "config", "apply", "--plan", self.plan.id):
             self.after_refusal()
             return TaskOutcome(TaskState.FAILED, "", 1)
         return TaskOutcome(TaskState.DONE, "", 0)

@@ -67,7 +67,7 @@ def test_page_of_a_silent_node_says_so_and_stays(visitor: Visitor, path: str) ->
     [
         (
             "drain?name=vapp2",
-            ("2 services are interrupted", "vapp2 → vapp3", "standfast drain vapp2", "Cancel"),
+            ("2 services are interrupted", "vapp2 → vapp3", "standfast node standby vapp2", "Cancel"),
         ),
         ("restart?name=service:web", ("1 service is interrupted", "clusvcadm -R service:web")),
         ("fence?name=vapp2", ("vapp2 loses power immediately", "fence_node -v vapp2", "on vapp1")),

@@ -68,10 +68,10 @@ def test_request_and_its_task_are_one_row(tmp_path: Path) -> None:
 
 
 def test_result_outlives_its_task_and_is_searched(visitor: Visitor) -> None:
-    note(visitor, "standfast move web", task="gone")
+    note(visitor, "standfast service move web", task="gone")
     note(visitor, "task ended: Move web", task="gone", outcome="task-failed")
     note(visitor, "add a user (100%)", outcome="forbidden")
-    assert list_rows(visitor, "?q=KIM+failed") == [("standfast move web", "Failed", False)]
+    assert list_rows(visitor, "?q=KIM+failed") == [("standfast service move web", "Failed", False)]
     assert list_rows(visitor, "?q=%25") == [("add a user (100%)", "Refused", False)]
     assert list_rows(visitor, "?q=web+user") == []
 

@@ -159,13 +159,7 @@ def test_placement_gives_only_the_current_reason(tmp_path):
 @pytest.mark.parametrize(
     ("released", "primary"),
     [
-        ("standfast drain a b", "standfast node standby a b"),
-        ("standfast undrain a", "standfast node unstandby a"),
-        ("standfast up", "standfast node start"),
-        ("standfast down", "standfast node stop"),
-        ("standfast reboot", "standfast node reboot"),
-        ("standfast daemon restart", "standfast node restart-daemon"),
-        ("standfast maintenance off --force --yes", "standfast cluster maintenance off --force --yes"),
+        ("standfast node standby a b", "standfast node standby a b"),
         ("fence_ack_manual -O a", "standfast fence confirm a"),
         ("fence_node -v a", "standfast fence node a"),
         ("clusvcadm -c web", "standfast service repair web"),

@@ -38,7 +38,7 @@ def visitor(tmp_path: Path) -> Visitor:
 def test_nodes_with_which_it_cannot_be_done_are_left_out_and_named() -> None:
     found = plan_bulk_node_action(IN_TROUBLE, "drain", {"vapp1", "vapp3"})
     assert found is not None
-    assert [one.arguments for one in found.commands] == [("standfast", "drain", "vapp1")]
+    assert [one.arguments for one in found.commands] == [("standfast", "node", "standby", "vapp1", "--yes")]
     assert found.notes[-1] == "Skipped because the action is not available: vapp3."
 
 
@@ -66,7 +66,9 @@ def test_only_the_selected_services_are_moved_and_those_on_the_target_are_skippe
     one = plan_bulk_service_action(WELL, "restart", {"service:ledger", "service:gone"})
     assert [command.subjects for command in one.commands] == [("service:ledger",)]
     found = plan_bulk_service_action(WELL, "move", {"service:ledger", "service:invoices"}, "bill-b")
-    assert [one.arguments for one in found.commands] == [("standfast", "move", "service:ledger", "bill-b")]
+    assert [one.arguments for one in found.commands] == [
+        ("standfast", "service", "move", "service:ledger", "bill-b")
+    ]
     assert found.notes[-1] == "Skipped because the action is not available: invoices."
 
 
@@ -133,7 +135,7 @@ def test_bulk_restart_shows_its_effects(visitor: Visitor) -> None:
 def test_ticked_nodes_are_asked_about_first(visitor: Visitor) -> None:
     status, text = visitor.get(f"{ONE}/several?do=drain&on:vapp1=yes")
     assert (status, "Standby for vapp1" in text) == (200, True)
-    assert "standfast drain vapp1" in text
+    assert "standfast node standby vapp1" in text
 
 
 @pytest.mark.parametrize(

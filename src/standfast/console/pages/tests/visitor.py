@@ -48,12 +48,12 @@ RECORDED = {
     "standfast why ": "why.json",
     "standfast why service:mail": "why-failed.json",
     "standfast doctor": "doctor.json",
-    "standfast why-fenced": "why-fenced.json",
-    "standfast history": "history.json",
+    "standfast why --node": "why-fenced.json",
+    "standfast report --events": "history.json",
     "standfast report": "report.json",
     "standfast forecast": "forecast.json",
-    "standfast drain": "drain.json",
-    "standfast move": "move.json",
+    "standfast node standby": "drain.json",
+    "standfast service move": "move.json",
     "standfast config history": "config-history.json",
     "standfast config show 2": "config-show-2.txt",
     "standfast config show": "config-show-3.txt",
@@ -104,7 +104,7 @@ class RecordedCommands(CommandRunner):
         if self.silent:
             raise NodeError("10.1.4.201:11111: timed out; check that the node is up", code="node-silent")
         typed = " ".join(arguments)
-        if typed.startswith("standfast check --json "):
+        if typed.startswith("standfast config check --json "):
             rows = build_finding_rows(load("cluster.conf", stdin.encode(), machine=LAB_FACTS))
             return json.encode(rows).decode(), "", 0
         for start, output in self.outputs.items():

@@ -96,7 +96,7 @@ def test_who_asks_is_not_killed_although_a_service_has_let_him_in(tmp_path: Path
     TreeStore(place.running_trees, BootId("b")).save_tree(
         ServiceName("service:ssh"), tree_of('<service name="ssh"/>')
     )
-    words = [sys.executable, "-m", "standfast.node.startstop.down", "--force"]
+    words = [sys.executable, "-m", "standfast.node.startstop.stop_command", "--force"]
     own = {"PATH": os.environ["PATH"], "STANDFAST_PREFIX": str(tmp_path), "STANDFAST_BOOT_ID": "b"}
     session = f"import subprocess; print(subprocess.run({words}, env={own}).returncode, 'and goes on')"
     login = f"import subprocess; subprocess.run({[sys.executable, '-c', session]}, env={{}})"  # sshd overwrites it
@@ -154,7 +154,7 @@ def test_node_is_not_down_while_a_process_of_its_services_hangs(start: Start, tm
     said = io.StringIO()
     with undying(process.pid):
         environ = {"STANDFAST_PREFIX": str(tmp_path), "STANDFAST_BOOT_ID": "b"}
-        status = dispatch_command("standfast down", ["--force"], said, said, environ)
+        status = dispatch_command("standfast node stop", ["--force"], said, said, environ)
     assert (status, f"(process {process.pid})" in said.getvalue()) == (1, True)
 
 

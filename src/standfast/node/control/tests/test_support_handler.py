@@ -1,4 +1,4 @@
-"""Who is asked for `standfast support`, who is not, and what becomes of those that do not answer."""
+"""Who is asked for `standfast report --bundle`, who is not, and what becomes of those that do not answer."""
 
 import asyncio
 from collections.abc import Callable

@@ -166,4 +166,4 @@ def test_rollout_worker_is_shown_as_the_command_that_starts_it() -> None:
     script = "-cimport os, sys; print(os.getpid(), flush=True); sys.stdin.read()"
     worker = [sys.executable, script, PROGRAM, "vapp3", "943036fc"]
     with asking(worker, {ASKED_BY_VARIABLE: "the rollout of root"}) as caller:
-        assert caller == "the rollout of root: standfast rollout"
+        assert caller == "the rollout of root: standfast cluster rollout"

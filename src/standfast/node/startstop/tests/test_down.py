@@ -120,17 +120,17 @@ def starting(place: NodePaths) -> Iterator[Daemon]:
 
 
 def stop(place: NodePaths, out: TextIO, *options: str) -> tuple[int, str, str]:
-    """Run `standfast down`; returns its status, the code of its last line, and the text."""
+    """Run `standfast node stop`; returns its status, the code of its last line, and the text."""
     environ = {"STANDFAST_PREFIX": place.prefix, "STANDFAST_BOOT_ID": "b"}
-    status = dispatch_command("standfast down", ["--json", *options], out, io.StringIO(), environ)
+    status = dispatch_command("standfast node stop", ["--json", *options], out, io.StringIO(), environ)
     out.seek(0)
     last = json.loads(out.readlines()[-1])
     return status, last.get("code", ""), last["text"]
 
 
 def start(place: NodePaths, out: TextIO, options: Sequence[str] = ("--name", "a", "--no-wait")) -> int:
-    """Run `standfast up`."""
-    return dispatch_command("standfast up", options, out, out, {"STANDFAST_PREFIX": place.prefix})
+    """Run `standfast node start`."""
+    return dispatch_command("standfast node start", options, out, out, {"STANDFAST_PREFIX": place.prefix})
 
 
 def leave_service(place: NodePaths) -> None:

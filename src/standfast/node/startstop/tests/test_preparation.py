@@ -21,7 +21,11 @@ def test_corosync_is_not_prepared_for_a_node_below_a_folder(tmp_path: Path) -> N
     conf.write_text(CONF % key)
     out, err = StringIO(), StringIO()
     status = dispatch_command(
-        "standfast up", ["--prepare", "--name", "127.0.0.1"], out, err, {"STANDFAST_PREFIX": str(tmp_path)}
+        "standfast node start",
+        ["--prepare", "--name", "127.0.0.1"],
+        out,
+        err,
+        {"STANDFAST_PREFIX": str(tmp_path)},
     )
     assert status == 1
     assert "a machine has only one instance" in out.getvalue() + err.getvalue()

@@ -1,4 +1,4 @@
-"""`standfast down` warns when the remaining members would lose quorum."""
+"""`standfast node stop` warns when the remaining members would lose quorum."""
 
 from standfast.cluster.tests.test_durable_store import THREE, TWO, Cluster
 from standfast.wire.control.quorum_loss import describe_quorum_loss

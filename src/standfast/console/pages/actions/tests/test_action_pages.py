@@ -208,8 +208,8 @@ def test_operator_cannot_start_a_reseed(tmp_path: Path) -> None:
 )
 def test_rest_api_permits_the_commands_of_a_role(tmp_path: Path, role: str, allowed: set[str]) -> None:
     commands = {
-        "maintenance": "maintenance on",
-        "switchover": "move db b",
+        "maintenance": "cluster maintenance on",
+        "switchover": "service move db b",
         "cluster test": "cluster test --yes",
         "clone": "service clone web --yes",
         "storage": "storage create data /dev/sdb /srv/data --yes",
@@ -236,5 +236,5 @@ def test_removing_the_third_node_offers_two_node_mode(tmp_path: Path) -> None:
 
 def test_nodes_are_drained_together(tmp_path: Path) -> None:
     text = Visitor(tmp_path, (make_cluster(),), NOW_MS).get(f"{ONE}/several?do=drain&on:a=yes&on:b=yes")[1]
-    assert "standfast drain a b\n" in text
+    assert "standfast node standby a b --yes\n" in text
     assert 'class="effects"' in text

@@ -64,6 +64,7 @@ INTERRUPTED = (
         "--force",
         "Proceed even if data would be lost. Kill unresponsive processes; the other nodes then fence this node",
     ),
+    Option("--no-check", "Do not check whether data would be lost, as in a shutdown of the machine"),
     Option("--services-only", "Move the services off, but keep voting and fencing (service rgmanager stop)"),
     Option(
         "--keep-services", "Fail unless this node is in maintenance mode, which leaves its services running"
@@ -94,8 +95,7 @@ def main(args: Invocation) -> int:
                 "this node is not in maintenance mode; run: standfast cluster maintenance on",
                 code="not-in-maintenance",
             )
-        # A shutdown of the machine runs this as `down`, and cannot be refused.
-        if not (args.has_former_name or args.after_leave or args.if_leaving):
+        if not (args.no_check or args.after_leave or args.if_leaving):
             check_local_departure(args)
         if args.remove:
             args.print_error(describe_permanent_leave().text)

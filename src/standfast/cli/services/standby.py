@@ -1,20 +1,13 @@
-"""standfast node standby and unstandby, and their released forms drain and undrain.
+"""standfast node standby and unstandby: move the services off a node, and let it run services again.
 
 The commands print the plan and then the progress. A node stays in standby until it is explicitly taken out.
 """
 
-from msgspec import json
+from msgspec import json, to_builtins
 
 from standfast.cli.services.bulk import selects_all
 from standfast.cli.services.objections import render_warnings
-from standfast.cli.services.operation_runner import (
-    FORCE,
-    NEVER_ASKS,
-    PLAN_ONLY,
-    CommandReporter,
-    confirm_moves,
-    run_operation,
-)
+from standfast.cli.services.operation_runner import FORCE, CommandReporter, confirm_moves, run_operation
 from standfast.cli.services.readiness import refresh_readiness
 from standfast.cli.services.wait import TIMEOUT
 from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option
@@ -32,43 +25,8 @@ _TIMEOUT = Option(
     convert=TIMEOUT.convert,
     default=TIMEOUT.default,
 )
-_PARAMETERS = (
-    _NODES,
-    PLAN_ONLY,
-    Option("--json", "Print the plan as JSON"),
-    NEVER_ASKS,
-    Option("--wait", "Wait for the services to move (the default)"),
-    _TIMEOUT,
-)
 _EXIT_STATUS = "0 if all planned moves succeeded, otherwise 1."
-
-
-@Command("standfast drain", *_PARAMETERS, FORCE, exit_status=_EXIT_STATUS, getopt=True)
-@Command("standfast undrain", *_PARAMETERS, FORCE, exit_status=_EXIT_STATUS, getopt=True)
-def main(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
-    """Print the plan, drain or undrain the node, and wait for the services."""
-    return run_operation(
-        args,
-        SetStandby(
-            nodes=tuple(args.node),
-            standby=args.subcommand == "drain",
-            force=args.force,
-            serving_timeout_s=args.timeout,
-        ),
-        show_plan=_show_drain_plan,
-        show_result=lambda args, _plan, result: _show_error(args, result),
-        ask=ask,
-        reporter=CommandReporter(args, names_command=False),
-    )
-
-
-def _show_drain_plan(args: Invocation, plan: StandbyPlan) -> int:
-    text = render_plan(args.subcommand, ", ".join(args.node), plan.forecast)
-    args.out.write(json.encode(plan.forecast).decode() + "\n" if args.json else text)
-    return _show_objections(args, plan.forecast)
-
-
-_STANDBY_PARAMETERS = (
+_PARAMETERS = (
     Option("-n, --dry-run", "Show which services would move, and change nothing"),
     YES,
     Option("--json", "Print the result as JSON"),
@@ -89,7 +47,7 @@ def _parse_reason(text: str) -> str:
     _NODES,
     Option("--reason <reason>", "A note that the status shows until the standby ends", convert=_parse_reason),
     FORCE,
-    *_STANDBY_PARAMETERS,
+    *_PARAMETERS,
     exit_status=_EXIT_STATUS,
 )
 @Command(
@@ -97,7 +55,7 @@ def _parse_reason(text: str) -> str:
     Argument("[<node>...]", _NODES.text, required_unless="--all"),
     Option("--all", "Every node in standby, except for node maintenance or a rollout"),
     FORCE,
-    *_STANDBY_PARAMETERS,
+    *_PARAMETERS,
     exit_status=_EXIT_STATUS,
 )
 def set_standby(args: Invocation, ask: DaemonRequestSender | None = None) -> int:
@@ -170,9 +128,8 @@ def _show_error(args: Invocation, result: StandbyResult) -> int:
 
 def _print_json(args: Invocation, plan: StandbyPlan) -> None:
     if args.json:
-        args.print_line(
-            json.encode({"changed": plan.changed, "diff": "", "moves": plan.forecast.moves}).decode()
-        )
+        fields = {"changed": plan.changed, "diff": "", **to_builtins(plan.forecast)}
+        args.print_line(json.encode(fields).decode())
 
 
 def render_plan(word: str, node: str, plan: Moves, *, is_brief: bool = False) -> str:
