@@ -90,6 +90,5 @@ nav:
       - dev/test-coverage.md
       - dev/input-limits.md
       - dev/external-programs.md
-      - dev/early-builds.md
       - dev/benchmarks.md
       - dev/everyday-tasks.md

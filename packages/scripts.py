@@ -6,6 +6,7 @@ from packages.contents import AGENT, FILES
 from packages.runtime import PYTHON
 from standfast.agents.catalogue import RESOURCE_AGENTS
 from standfast.resources.builtin import NON_OVERRIDABLE_AGENTS
+from standfast.wire.protocol_versions import CLUSTER_TOO_OLD, PROTOCOL_VERSION_MIN
 
 # Deletes the bytecode that no package owns: that of the system's Python for standfast.client, and that of release 0.4.0.
 UNCOMPILE = (
@@ -27,6 +28,8 @@ def pieces(release: str, folder: Path) -> dict[str, str]:
     names = sorted(path.name for path in (folder / "usr/lib/systemd/system").glob("standfast-*.service"))
     words = {
         "@RELEASE@": release,
+        "@PROTOCOL_MIN@": str(PROTOCOL_VERSION_MIN),
+        "@CLUSTER_TOO_OLD@": CLUSTER_TOO_OLD,
         "@UNCOMPILE@": UNCOMPILE,
         "@UNLINK@": _UNLINK,
         "@AGENTS@": " ".join(_LINKED),

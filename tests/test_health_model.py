@@ -20,7 +20,6 @@ from standfast.cluster.forecast.redundancy import simulate_quorum_device_loss
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import HealthChecked
-from standfast.cluster.replication.releases import encode_for_protocol, reset_newer_protocol_fields
 from standfast.cluster.state import ClusterState
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.test_failure_forecast import of_kind, with_device, with_messaging
@@ -172,14 +171,11 @@ def test_failed_status_request_is_parsed_only_without_fields() -> None:
         assert (raised.value.problem, raised.value.remedy) == parts
 
 
-def test_warning_fields_are_bounded_and_unknown_to_protocol_3() -> None:
+def test_warning_fields_are_bounded() -> None:
     state = relay_warning(Check.KEY, WarningFields("\x1b[31mbad\n" + "x" * 999, "fix\nit")).session.state
     (remark,) = state.member(NodeId(2)).remarks
     assert remark.fields == WarningFields(remark.text, "fix it")
     assert len(remark.text) == CHARS_MAX
-    released = Remark(remark.service, remark.text, remark.check)
-    assert reset_newer_protocol_fields(state, 3).member(NodeId(2)).remarks == (released,)
-    assert encode_for_protocol(remark, 3) == encode_for_protocol(released, 3)
 
 
 def test_fields_are_recovered_from_the_texts_of_earlier_releases() -> None:

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
-from standfast.cli.config.downgrade import LAST_VERSIONS
 from standfast.cluster.replication.feature_level import find_config_feature_level
 from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.conf.edit.stored_spelling import normalize_attribute
@@ -20,13 +19,14 @@ from standfast.conf.service_attributes import SERVICE_ATTRIBUTES, ServiceAttribu
 from standfast.conf.syntax.grammar import DURATION
 from standfast.console.pages.problem_cards import ACTION_KEYS
 from standfast.resources.builtin import DECLARATIONS, OVERRIDABLE_TYPES
-from standfast.resources.legacy.released_agents import list_released_attributes
+from standfast.resources.released_agents import list_released_attributes
 from standfast.resources.workload_ports import list_workload_ports
 from standfast.wire.health import ProblemKind, RemedyOperation
+from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
 
 ROOT = Path(__file__).resolve().parents[1]
 SOURCE = ROOT / "src/standfast"
-RELEASED_AGENTS = {protocol: list_released_attributes(protocol) for protocol in LAST_VERSIONS}
+RELEASED_AGENTS = list_released_attributes()
 
 PROMETHEUS_RULES = {
     ProblemKind.NO_QUORUM: "NoQuorum",
@@ -103,9 +103,7 @@ def load_valid_conf(service_attributes: str = "") -> Cluster:
 
 @each_attribute
 def test_attribute_declares_the_protocol_that_added_it(attribute: ServiceAttribute) -> None:
-    having = [protocol for protocol, agents in RELEASED_AGENTS.items() if attribute.name in agents["service"]]
-    assert attribute.since == min(having, default=PROTOCOL_VERSION)
-    assert having or PROTOCOL_VERSION not in RELEASED_AGENTS, "raise PROTOCOL_VERSION"
+    assert attribute.since == (0 if attribute.name in RELEASED_AGENTS["service"] else PROTOCOL_VERSION)
 
 
 def test_later_attribute_has_a_field_unless_earlier_releases_may_ignore_it() -> None:
@@ -134,7 +132,7 @@ def test_declaration_of_a_duration_gives_its_spelling_value_and_release(attribut
     stored = normalize_attribute("service", attribute.name, "1h30m")
     cluster = load_valid_conf(f'{attribute.name}="{stored}"')
     assert (stored, getattr(cluster.rm.services[0], attribute.field)) == ("5400", 5400)
-    assert find_config_feature_level(cluster).level == attribute.since
+    assert find_config_feature_level(cluster).level == max(attribute.since, PROTOCOL_VERSION_MIN)
 
 
 def test_each_kind_of_problem_is_reported() -> None:
@@ -164,7 +162,7 @@ def test_resource_agents_are_exactly_the_declared_modules() -> None:
 
 
 def test_new_agent_yields_to_an_agent_of_the_site() -> None:
-    assert DECLARATIONS.keys() - RELEASED_AGENTS[max(RELEASED_AGENTS)].keys() - OVERRIDABLE_TYPES == set()
+    assert DECLARATIONS.keys() - RELEASED_AGENTS.keys() - OVERRIDABLE_TYPES == set()
 
 
 @each_agent

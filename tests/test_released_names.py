@@ -9,10 +9,10 @@ from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
-from tests.support.releases import COMMITS, extract_release
+from tests.support.releases import PREVIOUS, extract_release
 
-from standfast.cli.config.downgrade import LAST_VERSIONS
-from standfast.resources.legacy.released_agents import list_released_attributes
+from standfast.resources.released_agents import list_released_attributes
+from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
 
 pytestmark = pytest.mark.computing
 
@@ -87,9 +87,8 @@ def test_daemon_of_an_earlier_release_finds_its_fork_server(module: str) -> None
     assert "No module" not in ended.stderr
 
 
-@pytest.mark.parametrize("release", COMMITS)
-def test_entry_points_and_units_of_a_release_still_resolve(release: int, tmp_path: Path) -> None:
-    source = extract_release(release, tmp_path / "source", "pyproject.toml", "systemd")
+def test_entry_points_and_units_of_the_previous_release_still_resolve(tmp_path: Path) -> None:
+    source = extract_release(PREVIOUS, tmp_path / "source", "pyproject.toml", "systemd")
     for entry in tomllib.loads((source / "pyproject.toml").read_text())["project"]["scripts"].values():
         module, function = entry.split(":")
         assert callable(getattr(import_module(module), function))
@@ -97,71 +96,12 @@ def test_entry_points_and_units_of_a_release_still_resolve(release: int, tmp_pat
     assert [name for name in re.findall(r"-m (standfast[\w.]+)", units) if find_spec(name) is None] == []
 
 
-@pytest.mark.parametrize(
-    "module", ["agents.servers.cron_runner", "node.corosync.packet_size", "cli.rollout.__main__"]
-)
-def test_program_that_a_running_daemon_of_protocol_2_starts_exists(module: str) -> None:
-    assert find_spec(f"standfast.{module}") is not None
-
-
-def test_reachability_probe_works_in_a_fork_server_of_protocol_2(tmp_path: Path) -> None:
-    """That server imports the probe at its first use, which can be after the package was replaced."""
-    source = extract_release(2, tmp_path / "source", "src") / "src"
-    module = "standfast.agents.network.client_reachability"
-    (source / f"{module.replace('.', '/')}.py").write_text(Path(find_spec(module).origin).read_text())
-    code = f"from {module} import _is_beside, interfaces, ip_address"
-    code += "; print(any(_is_beside(one, ip_address('127.0.0.2')) for one in interfaces()))"
-    ended = subprocess.run(
-        (sys.executable, "-c", code), cwd=source, capture_output=True, text=True, check=False
-    )
-    assert (ended.stdout, ended.stderr) == ("True\n", "")
-
-
-@pytest.fixture(scope="module")
-def protocol_3_package(tmp_path_factory):
-    """The package of protocol 3. Its tests share it, so that it is compiled once."""
-    return extract_release(3, tmp_path_factory.mktemp("release") / "source", "src") / "src/standfast"
-
-
-@pytest.mark.xdist_group("late_imports")
-@pytest.mark.parametrize(
-    ("loaded", "late_import"),
-    [
-        ("node.daemon.program", "this_machine.lockspaces import LockspaceCollector"),
-        ("node.daemon.program", "cron_times import read_schedule"),
-        ("agents.fence_disk", "conf.fencing.self_fencing import count_required_writes, parse_disks"),
-        ("agents.fence_disk", "linux.fence_disk_io import run_procedures"),
-        ("agents.fence_disk", "wire import fence_disk_format, fence_mailbox"),
-    ],
-)
-def test_late_import_of_protocol_3_works_after_the_package_was_replaced(
-    loaded, late_import, protocol_3_package, tmp_path
-):
-    """Its daemon and its fork server import these modules at their first use, which can be after an upgrade."""
-    (tmp_path / "standfast").symlink_to(protocol_3_package)
-    code = f"""
-import importlib, os, standfast.{loaded}
-if "{loaded}".startswith("agents."):
-    from standfast.agents import fork_server, catalogue
-    for name in catalogue.DECLARATIONS:
-        catalogue.load_agent(name)
-os.rename("standfast", "replaced")
-os.symlink({str(Path(find_spec("standfast").origin).parent)!r}, "standfast")
-importlib.invalidate_caches()
-from standfast.{late_import}
-"""
-    ended = subprocess.run(
-        (sys.executable, "-c", code), cwd=tmp_path, capture_output=True, text=True, check=False
-    )
-    assert ended.stderr == ""
-
-
 def test_downgrade_check_knows_the_latest_release(tmp_path) -> None:
-    source = extract_release(max(COMMITS), tmp_path / "source", "src") / "src"
+    source = extract_release(PREVIOUS, tmp_path / "source", "src") / "src"
     code = "from standfast.resources.builtin import BUILTIN_AGENTS as agents\n"
     code += "for name, agent in agents.items(): print(name, *(one.name for one in agent.parameters))"
     rows = subprocess.check_output((sys.executable, "-c", code), cwd=source, text=True)
-    assert list_released_attributes(max(COMMITS)) == {
+    assert list_released_attributes() == {
         name: set(rest) for name, *rest in map(str.split, rows.splitlines())
     }
-    assert list(LAST_VERSIONS) == list(COMMITS)
+    assert PREVIOUS == PROTOCOL_VERSION_MIN

@@ -1,4 +1,4 @@
-"""The control socket and the management agent stay compatible with earlier releases."""
+"""The control socket and the management agent stay compatible with the previous release."""
 
 import re
 from pathlib import Path
@@ -7,18 +7,15 @@ from typing import get_args
 import pytest
 from msgspec import Struct
 from msgspec.structs import fields
-from tests.support.releases import COMMITS
+from tests.support.releases import PREVIOUS
 
 from standfast.wire.control import protocol as control
 from standfast.wire.management import ricci
 
 RELEASED = Path(__file__).parent / "golden/control_socket"
-"""A file for each interface and release, a line for each record: name, tag, and fields with types; `!`: required."""
+"""A file for each interface, a line for each record: name, tag, and fields with types; `!`: required."""
 
-INTERFACES = {
-    **{f"released-{one}": control for one in COMMITS},
-    **{f"ricci-{one}": ricci for one in COMMITS if one > 1},
-}
+INTERFACES = {f"released-{PREVIOUS}": control, f"ricci-{PREVIOUS}": ricci}
 
 RELEASED_NAMES = {
     "ServiceOperationResult": "Operated",

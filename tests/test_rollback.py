@@ -13,10 +13,7 @@ from standfast.cluster.tests.test_daemon_restarts import NODES, Cluster, make_se
 from standfast.cluster.tests.test_endpoints import write_service
 from standfast.cluster.tests.test_impairment import warn
 from standfast.cluster.tests.test_renamed_services import cold_start, list_running
-from standfast.errors import ConfError
-from standfast.operations.config.rollback import refuse_new_starts
 from standfast.services.work.tasks import StartService
-from standfast.wire.control.config_plan import Plan, ServicePlan
 from standfast.wire.health import Check
 
 DISABLES = 'recovery="disable"'
@@ -132,16 +129,6 @@ def test_service_that_is_created_again_inherits_no_decision():
     cluster.update()
     cluster.update(make_service())
     assert list_running(cluster) == ["service:web"]
-
-
-def test_rollback_without_decisions_starts_no_other_service():
-    web, job = (
-        ServicePlan(service=f"service:{name}", what="start", after="node1") for name in ("web", "job")
-    )
-    with pytest.raises(ConfError, match="would also start service:job"):
-        refuse_new_starts(
-            Plan(id="", old=1, new=2, services=(web,)), Plan(id="", old=2, new=3, services=(web, job))
-        )
 
 
 def test_wait_ends_when_an_impaired_node_pauses_the_change():

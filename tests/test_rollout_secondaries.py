@@ -8,7 +8,6 @@ from standfast.cli.rollout.obstacles import (
     find_awaited_secondaries,
 )
 from standfast.wire.control.replicas import CopyStatus, FailoverRisk, ReplicaStatus
-from standfast.wire.protocol_versions import REPLICA_CONDITIONS_SINCE
 from standfast.wire.replica_agent import ConditionKind, ReplicaCondition, ReplicaReport, ReplicaState
 from standfast.wire.replica_stalls import measure_progress
 
@@ -45,13 +44,10 @@ def test_stalled_secondary_does_not_matter_while_another_catches_up_or_can_take_
     assert not find_awaited_secondaries(build_clones(STALLED, replace(SEEDING, is_eligible=True)), "a", ())
 
 
-def test_progress_counts_only_where_a_stall_would_be_detected() -> None:
+def test_progress_is_measured_unless_the_copy_has_stalled() -> None:
     later = replace(SEEDING, report=ReplicaReport(state=ReplicaState.SEEDING, progress=6))
-    assert measure_progress(SEEDING, REPLICA_CONDITIONS_SINCE) != measure_progress(
-        later, REPLICA_CONDITIONS_SINCE
-    )
-    assert measure_progress(STALLED, REPLICA_CONDITIONS_SINCE) is None
-    assert measure_progress(later, REPLICA_CONDITIONS_SINCE - 1) is None
+    assert measure_progress(SEEDING) != measure_progress(later)
+    assert measure_progress(STALLED) is None
 
 
 def test_invalid_files_are_named_for_the_nodes_that_restart() -> None:

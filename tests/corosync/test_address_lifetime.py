@@ -15,7 +15,7 @@ from tests.corosync.mixed_rig import mixed_rig
 from tests.corosync.storm_lab import ADDRESS, need_corosync
 from tests.corosync.storm_rig import EVERY_MS, Rig, now_ms
 from tests.support.lab_logs import report_lab_logs
-from tests.support.releases import CURRENT
+from tests.support.releases import CURRENT, PREVIOUS
 from tests.support.waiting import WAIT_S_MAX, eventually
 
 from standfast.lab.address_ownership import Verdict, check_single_owner, list_ownership_periods
@@ -286,14 +286,14 @@ def test_two_hundred_addresses_are_renewed_and_none_returns_after_a_stop() -> No
         assert site.list_holders_so_far(*more) == [[(site.holder, False)]] * len(more)
 
 
-def test_address_survives_an_upgrade_and_a_downgrade_to_a_release_that_does_not_renew() -> None:
+def test_address_survives_an_upgrade_and_a_downgrade() -> None:
     floating = "10.1.4.160"
     service = f'<service name="vip" requires="quorum"><ip address="{floating}"/></service>'
-    with mixed_rig(6, nodes=2, totem="", more=service) as mixed:
+    with mixed_rig(PREVIOUS, nodes=2, totem="", more=service) as mixed:
         rig = mixed.rig
         (period,) = eventually(lambda: list_ownership_periods(rig.lab.address_events(), floating))
         mixed.install_all([CURRENT] * 2)
         eventually(lambda: list_expiring(rig, period.node) == {floating})
-        mixed.install(period.node, 6)
+        mixed.install(period.node, PREVIOUS)
         rig.passes(LONGER_THAN_A_LIFETIME_MS)
         assert list_ownership_periods(rig.lab.address_events(), floating) == (period,)

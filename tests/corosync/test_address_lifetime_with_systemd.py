@@ -14,7 +14,7 @@ from tests.scorecard.failure_lab import FailureLab, open_failure_lab
 from tests.scorecard.failure_setups import ADDRESS
 from tests.scorecard.lab import Lab
 from tests.scorecard.standfast_manager import RecipeStandfast
-from tests.support.releases import CURRENT
+from tests.support.releases import CURRENT, PREVIOUS
 from tests.support.waiting import eventually
 
 from standfast.node.daemon.address_lifetime_subsystem import LIFETIME_S_MIN
@@ -23,7 +23,6 @@ pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
 
 LONGER_THAN_A_LIFETIME_S = LIFETIME_S_MIN + 2
 OUTAGE_S_MAX = 3  # a busy machine delays single requests
-RELEASE_WITHOUT_RENEWALS = 6
 RECIPE = f"standfast service create vip requires=quorum --resource ip address={ADDRESS.virtual_ip} --wait"
 DAEMON = "#!{python}\nfrom standfast.node.daemon import run\nraise SystemExit(run())\n"
 # Delays a daemon before its first import, as a slow disk would.
@@ -54,7 +53,7 @@ class ReplaceableStandfast(RecipeStandfast):
 @pytest.fixture(scope="module")
 def releases(tmp_path_factory: pytest.TempPathFactory) -> Releases:
     releases = Releases(tmp_path_factory.mktemp("releases"))
-    releases.prepare_source(RELEASE_WITHOUT_RENEWALS)
+    releases.prepare_source(PREVIOUS)
     (installed,) = releases.python.parents[1].glob("lib/*/site-packages/installed.pth")
     installed.with_name("slow-start.pth").write_text(SLOW_START)
     return releases
@@ -163,9 +162,9 @@ def test_address_outlasts_a_downgrade_and_an_upgrade(lab: FailureLab, releases: 
     with expect_no_interruption(lab) as holder:
         (standby,) = (node for node in lab.nodes if node is not holder)
         for node in (holder, standby):
-            replace_package(node, RELEASE_WITHOUT_RENEWALS)
+            replace_package(node, PREVIOUS)
         time.sleep(LONGER_THAN_A_LIFETIME_S)
-        assert has_lifetime(lab, holder) != releases.are_distinct
+        assert has_lifetime(lab, holder)
         for node in (holder, standby):
             replace_package(node, CURRENT)
 

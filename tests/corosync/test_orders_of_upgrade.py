@@ -1,26 +1,25 @@
-"""Real daemons of all releases on corosync: upgrades, downgrades, fencing, and the required feature level."""
+"""Real daemons of this release and the previous one on corosync: upgrades, downgrades, fencing, and the floor."""
 
 from collections.abc import Iterator
 from contextlib import ExitStack
 from functools import partial
+from shlex import quote
 
 import pytest
+from packages.scripts import pieces
 from tests.corosync.mixed_rig import MixedRig, mixed_rig
 from tests.corosync.storm_audit import lost
 from tests.corosync.storm_rig import SERVICE, now_ms
-from tests.support.releases import COMMITS, CURRENT, EARLY_RELEASES
+from tests.support.releases import CURRENT, PREVIOUS, has_history
 from tests.support.tiers import mark_long_after
 from tests.support.waiting import eventually
 
-from standfast.lab.client_protocol import DaemonAction
-from standfast.wire.protocol_versions import STORE_SINCE
+from standfast.wire.protocol_versions import CLUSTER_TOO_OLD
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 NODES = ("vapp1", "vapp2", "vapp3")
 TOTEM = '<totem token="5000"/>'  # long enough that no node is fenced merely because the host is busy
-# Queries of the event log change no state, so they need not wait while an earlier release joins.
-ON_ITS_WAY = "Invalid value 'Ledger"
 
 
 class ClusterKeeper:
@@ -32,7 +31,7 @@ class ClusterKeeper:
 
     def get_cluster(self) -> MixedRig:
         if self._cluster is None:
-            self._cluster = self._stack.enter_context(mixed_rig(max(COMMITS), totem=TOTEM))
+            self._cluster = self._stack.enter_context(mixed_rig(PREVIOUS, totem=TOTEM))
         return self._cluster
 
     def close(self) -> None:
@@ -58,28 +57,23 @@ def _mixed(keeper: ClusterKeeper, request: pytest.FixtureRequest) -> Iterator[Mi
         keeper.close()
 
 
-def runs_release(mixed: MixedRig, name: str, release: int) -> bool:
-    """Return whether a node's daemon behaves like that release, judging by the fields of its status."""
-    status = mixed.rig.status(name)
-    if release not in EARLY_RELEASES:
-        return status.protocol == min(mixed.installed.values())
-    has_release = any(node.local and node.release for node in status.nodes)
-    return not status.protocol and has_release == (release == 2)
+def speaks_oldest_protocol(mixed: MixedRig, name: str) -> bool:
+    return mixed.rig.status(name).protocol == min(mixed.installed.values())
 
 
 @pytest.mark.parametrize("first", mark_long_after(1, range(len(NODES))))
-@pytest.mark.parametrize("old", mark_long_after(1, reversed(COMMITS)))
-def test_upgrade_and_downgrade_touch_no_service(mixed: MixedRig, old: int, first: int) -> None:
+def test_upgrade_and_downgrade_touch_no_service(mixed: MixedRig, first: int) -> None:
     """Each node goes first, second and last. The simulator covers all permutations."""
     rig, order = mixed.rig, NODES[first:] + NODES[:first]
-    mixed.install_all([old] * 3)
-    for release in (CURRENT, old):
+    mixed.install_all([PREVIOUS] * 3)
+    assert run_package_check(mixed, order[0]) == "accepted\n"
+    for release in (CURRENT, PREVIOUS):
         for done, name in enumerate(order, 1):
             owner, since_ms = rig.owner(), now_ms()
             server = rig.web_server(owner)
             mixed.install(name, release)
             if mixed.releases.are_distinct:
-                eventually(partial(runs_release, mixed, name, release), what=f"release {release} on {name}")
+                eventually(partial(speaks_oldest_protocol, mixed, name), what=f"release {release} on {name}")
             assert (rig.owner(on=name), rig.web_server(owner), rig.silences(since_ms)) == (
                 owner,
                 server,
@@ -90,7 +84,7 @@ def test_upgrade_and_downgrade_touch_no_service(mixed: MixedRig, old: int, first
                 mixed.typed(order[1], f"clusvcadm -r {SERVICE} -m {goal}")
                 assert rig.owner(on=goal) == goal
     rig.check_address()
-    rig.check_log(explained=("member.away",), possible=(ON_ITS_WAY,))
+    rig.check_log(explained=("member.away",))
 
 
 @pytest.mark.parametrize(
@@ -98,15 +92,9 @@ def test_upgrade_and_downgrade_touch_no_service(mixed: MixedRig, old: int, first
     mark_long_after(
         1,
         [
-            ((7, CURRENT, 7), "vapp1"),
-            ((6, CURRENT, 6), "vapp1"),
-            ((5, CURRENT, 5), "vapp1"),
-            ((4, CURRENT, 4), "vapp1"),
-            ((CURRENT, 2, 1), "vapp1"),
-            ((CURRENT, 1, 2), "vapp1"),
-            ((CURRENT, 1, 2), "vapp3"),
-            ((CURRENT, CURRENT, 1), "vapp3"),
-            ((3, CURRENT, 3), "vapp1"),
+            ((PREVIOUS, CURRENT, PREVIOUS), "vapp1"),
+            ((CURRENT, PREVIOUS, CURRENT), "vapp1"),
+            ((CURRENT, CURRENT, PREVIOUS), "vapp3"),
         ],
     ),
     ids=str,
@@ -123,62 +111,36 @@ def test_lost_node_is_fenced_by_another_release(mixed: MixedRig, case: tuple[tup
     rig.check_address()
     rig.check_log(
         explained=lost(victim),
-        possible=("member.away", "service.recoverable", "[TOTEM ]", "[KNET  ]", ON_ITS_WAY),
+        possible=("member.away", "service.recoverable", "[TOTEM ]", "[KNET  ]"),
     )
+
+
+def run_package_check(mixed: MixedRig, name: str) -> str:
+    """Run the script with which this release's package begins an upgrade, and return its output and exit status."""
+    programs = mixed.releases.python.parent
+    script = pieces("99.0.0", programs)["replacing"].replace("/usr/lib/standfast/bin", str(programs))
+    return mixed.typed(name, f"sh -ec {quote(script)} 2>&1 && echo accepted || echo refused")
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("old", EARLY_RELEASES)
-def test_old_node_limits_the_protocol_only_while_it_is_a_member(mixed: MixedRig, old: int) -> None:
-    """After it has left, new features work. It is refused while one is in use, and admitted again afterwards."""
-    rig = mixed.rig
-    mixed.install_all((CURRENT, CURRENT, old))
-    if not mixed.releases.are_distinct:
-        return
-    assert "upgrade all nodes" in mixed.typed("vapp1", f"! standfast service freeze {SERVICE} 2>&1")
-    assert "upgrade vapp3 first" in mixed.typed("vapp1", "! standfast lock job -- true 2>&1")
-    mixed.typed("vapp3", "standfast leave")
-    eventually(lambda: rig.status("vapp1").protocol == CURRENT, what="the current protocol")
-    owner = rig.owner(on="vapp1")
-    server = rig.web_server(owner)
-    mixed.typed("vapp1", f"standfast service freeze {SERVICE}")
+@pytest.mark.skipif(not has_history(), reason="a shallow clone has no earlier release")
+def test_older_cluster_refuses_the_package_and_the_restart_and_upgrades_after_a_full_stop() -> None:
+    with mixed_rig(PREVIOUS - 1, nodes=2, totem=TOTEM) as mixed:
+        rig = mixed.rig
+        owner, since_ms = rig.owner(), now_ms()
+        server = rig.web_server(owner)
+        assert run_package_check(mixed, owner).endswith(f"{CLUSTER_TOO_OLD}\nrefused\n")
+        mixed.put(owner, CURRENT)
 
-    start_daemon(mixed, "vapp3")
-    rig.logs(f"standfastd: it speaks protocol version {old}, but the cluster requires version {STORE_SINCE}")
-    status = eventually(
-        lambda: (seen := rig.status("vapp2")) and seen.services and seen, what="the next view"
-    )
-    assert (status.protocol, status.services[0].freeze_lifetime) == (CURRENT, "permanent")
+        assert CLUSTER_TOO_OLD in mixed.typed(owner, "! standfast node restart-daemon 2>&1")
+        assert (rig.owner(), rig.web_server(owner), rig.silences(since_ms)) == (owner, server, ())
+        assert "member.away" not in rig.log()
 
-    mixed.typed("vapp2", f"standfast service unfreeze {SERVICE}")
-    start_daemon(mixed, "vapp3")
-    mixed.all_take_part()
-    assert (rig.status("vapp1").protocol, rig.web_server(owner)) == (old, server)
-    assert "fence.began" not in rig.log()
+        (other,) = rig.others(owner)
+        mixed.typed(other, "standfast cluster stop --yes")
+        eventually(lambda: all(rig.status(name) is None for name in rig.names), what="the end of all daemons")
+        assert run_package_check(mixed, other) == "accepted\n"
+        mixed.start(CURRENT)
 
-
-@pytest.mark.long
-@pytest.mark.parametrize("old", EARLY_RELEASES)
-def test_shared_storage_and_clones_cannot_be_enabled_during_an_upgrade(mixed: MixedRig, old: int) -> None:
-    """The old node coordinates, and does not see the new settings."""
-    mixed.install_all((old, CURRENT, CURRENT))
-    if not mixed.releases.are_distinct:
-        return
-    version = mixed.rig.status("vapp2").config_version
-    assert "all nodes to be upgraded" in mixed.typed("vapp2", "! standfast storage enable --yes dlm 2>&1")
-    for change in ('s,</cluster>,<dlm enabled="1"/>&,', 's,</rm>,<clone><service name="c"/></clone>&,'):
-        edit = f'{change}; s,config_version=",&9,'
-        update = f"cd /etc/cluster; sed '{edit}' cluster.conf >new.conf; ! ccs_tool update new.conf 2>&1"
-        for name in ("vapp1", "vapp2"):
-            assert "upgrade vapp1 first" in mixed.typed(name, update)
-    assert {mixed.rig.status(name).config_version for name in NODES} == {version}
-
-
-def start_daemon(mixed: MixedRig, name: str) -> None:
-    """Start a node's daemon once the previous one has exited."""
-    rig = mixed.rig
-    eventually(
-        lambda: not any("standfast.node.daemon" in command for _, _, command in rig.processes(name)),
-        what=f"the exit of the daemon on {name}",
-    )
-    rig.lab.operate_daemon(name, DaemonAction.START)
+        assert rig.status(rig.owner()).protocol == CURRENT
+        assert "fence.began" not in rig.log()

@@ -9,8 +9,9 @@ from tests.corosync.storm_rig import Rig, now_ms
 from tests.support.leaving import LEAVE
 
 import standfast
-from standfast.cluster.state import PROTOCOL_VERSION, PROTOCOL_VERSION_MIN
+from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.lab.layout import corosync_daemon_command
+from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -21,11 +22,12 @@ def release(folder: Path, *, oldest: int, newest: int) -> str:
     """Make a release that speaks these versions of the log's records, and return how its daemon is started."""
     (source,) = standfast.__path__
     shutil.copytree(source, folder / "standfast", ignore=shutil.ignore_patterns("tests", "__pycache__"))
-    state = folder / "standfast/cluster/state.py"
     speaks = {"PROTOCOL_VERSION": newest, "PROTOCOL_VERSION_MIN": oldest}
-    text, changed = VERSIONS.subn(lambda found: f"{found[1]} = {speaks[found[1]]}", state.read_text())
-    assert changed == len(speaks)
-    state.write_text(text)
+    for module in ("cluster/state.py", "wire/protocol_versions.py"):
+        path = folder / "standfast" / module
+        text, changed = VERSIONS.subn(lambda found: f"{found[1]} = {speaks[found[1]]}", path.read_text())
+        assert changed == 1
+        path.write_text(text)
     daemon = " ".join(corosync_daemon_command())
     return f"PYTHONPATH={folder} setsid {daemon} </dev/null >/proc/1/fd/1 2>&1 &"
 

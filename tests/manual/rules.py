@@ -26,7 +26,6 @@ _PROMPT = re.compile(r" *(?:\$|\[root@\w+ ~\]#) ")
 _PLACEHOLDER = re.compile(r"[A-Z]{2}|\b[A-Z]\b|\$")
 UPGRADING = DOCS / "migrate/upgrading.md"
 RELEASES = DOCS / "reference/releases.md"
-EARLY_BUILDS = DOCS / "dev/early-builds.md"
 RHCS = DOCS / "migrate/rhcs.md"
 DISKLESS_GUIDE = DOCS / "start/diskless-cluster.md"
 ERRORS = DOCS / "reference/errors.md"

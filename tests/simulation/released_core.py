@@ -18,16 +18,12 @@ from standfast.cluster.participant_effects import Effect, Send
 from standfast.cluster.participant_events import (
     EntryDelivered,
     Event,
-    InventoryCompleted,
-    WorkDelayed,
-    WorkEnded,
 )
 from standfast.cluster.replication.releases import get_record_name
 from standfast.cluster.replication.replica import Identity, Session
 from standfast.cluster.state import ClusterState, digest
 from standfast.conf.model import Cluster
-from standfast.wire.protocol_versions import EXCLUSION_SINCE, REASONS_SINCE
-from standfast.wire.reason_encoding import decode_reason_hook, encode_reason, to_legacy_text
+from standfast.wire.reason_encoding import decode_reason_hook, encode_reason
 
 EFFECTS = {get_record_name(kind): kind for kind in get_args(Effect)}
 # The fields that the simulated worlds read, with their current types.
@@ -47,8 +43,6 @@ class ReleasedParticipant(Participant, frozen=True, kw_only=True):
     """A participant of an earlier release (`real`), mirrored in the checkout's records."""
 
     real: Any
-    slow_probes: frozenset[str] = frozenset()
-    stock: InventoryCompleted | None = None  # withheld from the core while there are slow probes
 
 
 class ReleasedCore:
@@ -62,11 +56,8 @@ class ReleasedCore:
             self._events = {get_record_name(kind): kind for kind in get_args(self._core.Event)}
             for kind in (self._core.Participant, self._entry.Entry, *self._events.values()):
                 json.Decoder(kind)  # resolves and caches the annotations while their modules are importable
-            self._reasons = None
-            if self._state.PROTOCOL_VERSION >= REASONS_SINCE:
-                self._reasons = import_module("standfast.wire.reason_encoding")
+            self._reasons = import_module("standfast.wire.reason_encoding")
         self._protocol = self._state.PROTOCOL_VERSION
-        self._work_field = "labour" if self._protocol == 1 else "own_work"
 
     def create(self, me: Identity, config: Cluster, document: str) -> Participant:
         ours = participant.create(me, config, document)
@@ -88,8 +79,7 @@ class ReleasedCore:
         self, node: Participant, event: Event, local_ms: int, wall_s: int
     ) -> tuple[Participant, tuple[Effect, ...]]:
         assert isinstance(node, ReleasedParticipant)
-        node, due = _await_slow_probes(node, event) if self._protocol < EXCLUSION_SINCE else (node, event)
-        theirs = None if due is None else self._convert_event(due)
+        theirs = self._convert_event(event)
         if theirs is None:
             return node, ()
         real, effects = self._core.step(node.real, theirs, local_ms, wall_s)
@@ -107,7 +97,7 @@ class ReleasedCore:
         if not isinstance(event, EntryDelivered):
             return self._to_released(event, kind)
         try:
-            return kind(sender=event.sender, entry=self._entry.decode(encode(event.entry, self._protocol)))
+            return kind(sender=event.sender, entry=self._entry.decode(encode(event.entry)))
         except DecodeError:
             return None
 
@@ -115,17 +105,14 @@ class ReleasedCore:
         kind = EFFECTS[get_record_name(type(effect))]
         if kind is not Send:
             return self._to_current(effect, kind)
-        protocol = (self._protocol,) if self._reasons else ()
-        return Send(entry=decode(self._entry.encode(effect.entry, *protocol)))
+        return Send(entry=decode(self._entry.encode(effect.entry, self._protocol)))
 
     def _to_released(self, value: object, kind: Any) -> Any:
-        if self._reasons is None:
-            return json.decode(json.encode(value, enc_hook=to_legacy_text), type=kind)
         data = json.encode(value, enc_hook=encode_reason)
         return json.decode(data, type=kind, dec_hook=self._reasons.decode_reason_hook)
 
     def _to_current(self, value: object, kind: Any) -> Any:
-        data = json.encode(value, enc_hook=self._reasons and self._reasons.encode_reason)
+        data = json.encode(value, enc_hook=self._reasons.encode_reason)
         return json.decode(data, type=kind, dec_hook=decode_reason_hook)
 
     def _convert_changes(self, before: Any, now: Any, kinds: dict[str, Any]) -> dict[str, Any]:
@@ -148,31 +135,10 @@ class ReleasedCore:
                 if before.state is not None and before.state.config is now.state.config:
                     state = replace(state, config=node.session.state.config)
             changes["state"] = state
-        work = self._convert_changes(
-            getattr(node.real, self._work_field), getattr(real, self._work_field), WORK_FIELDS
-        )
+        work = self._convert_changes(node.real.own_work, real.own_work, WORK_FIELDS)
         return replace(
             node, session=replace(node.session, **changes), own_work=replace(node.own_work, **work), real=real
         )
-
-
-def _await_slow_probes(node: ReleasedParticipant, event: Event) -> tuple[ReleasedParticipant, Event | None]:
-    """Report the startup inventory only after all probes have ended, as the daemons of protocols 1 and 2 do."""
-    match event:
-        case WorkDelayed() if node.stock is None:
-            return replace(node, slow_probes=node.slow_probes | {event.service}), None
-        case InventoryCompleted():
-            node = replace(node, stock=event)
-        case WorkEnded(service=service) if service in node.slow_probes:
-            stock = node.stock
-            if event.runs:
-                stock = replace(stock, running=(*stock.running, service))
-            elif not event.ok:
-                stock = replace(stock, broken=(*stock.broken, service))
-            node = replace(node, stock=stock, slow_probes=node.slow_probes - {service})
-        case _:
-            return node, event
-    return node, None if node.slow_probes else node.stock
 
 
 @contextmanager

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.replicas.requests import apply_replica_request
-from standfast.cluster.replication.feature_level import find_required_feature_level
 from standfast.cluster.replication.releases import get_min_protocol_for_type
 from standfast.cluster.store.stored_decisions import should_store_request
 from standfast.conf.policy_model import Replication, ReplicationPolicy
@@ -162,8 +161,3 @@ def test_identity_is_never_declared_twice():
 def test_declaration_is_refused_while_the_last_primary_of_two_could_boot_alone():
     state = sample_states(2, (DISABLE_MS + 3_000, Crash(1, LATE)))[1]
     assert declare(state).outcomes[-1].text == ReasonCode.REPLICA_MAY_RETURN(nodes="node1")
-
-
-def test_earlier_release_cannot_join_after_a_declaration():
-    state = sample_states(2)[1]
-    assert [find_required_feature_level(one).level for one in (state, declare(state))] == [3, 4]

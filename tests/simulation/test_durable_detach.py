@@ -7,7 +7,6 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.cluster.apply import enqueue_operator_request
-from standfast.cluster.config.update_policy import _decide_activation, _describe_missing_replicas
 from standfast.cluster.entry import Request
 from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.explanation.takeover_forecast import forecast_takeovers
@@ -60,7 +59,6 @@ from standfast.devtools.simulation.scenario import Scenario, Scheduled
 from standfast.devtools.simulation.world import World
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.operations import Operation
-from standfast.wire.protocol_versions import RENAMED_RECORDS_SINCE
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
 
 FAULT_MS = 20_000
@@ -448,15 +446,6 @@ def remove_node_1(config):
     return replace(config, config_version=config.config_version + 1, nodes=config.nodes[1:])
 
 
-def test_rename_that_loses_the_record_is_refused_although_the_absent_primary_has_been_removed():
-    state = run_and_sample(build_world((0, KillDaemon(1, LATE)), nosync=("node2", "node3")))
-    state = replace(state, config=remove_node_1(state.config), protocol=RENAMED_RECORDS_SINCE - 1)
-    request = ConfigRequest(
-        id="rename", asked_by=2, document=state.document, cluster=rename_database(state.config)
-    )
-    assert "on node1 may have the newest data" in str(_decide_activation(state, request).because)
-
-
 def test_absent_copy_cannot_be_removed_without_a_verified_record():
     world = build_stale_cluster()
     machine = world.machines[2]
@@ -489,13 +478,13 @@ def test_edited_votes_do_not_let_one_store_verify_the_record():
         (True, ("node1", "node3"), ["node2"]),
     ],
 )
-def test_rename_must_keep_the_primary_or_enough_standbys(is_wiped, kept, needed):
+def test_update_must_keep_the_primary_or_enough_standbys(is_wiped, kept, needed):
     state = sample_healthy_pair()
     replicas = state.replicas[CLONE]
     fact = replicas.reports["node1"]
     fact = replace(fact, report=ReplicaReport(state=ReplicaState.EMPTY)) if is_wiped else fact
     state = replace(state, replicas={CLONE: replace(replicas, reports=replicas.reports | {"node1": fact})})
-    assert list_irreplaceable_nodes(state, CLONE, kept, is_renamed=True) == needed
+    assert list_irreplaceable_nodes(state, CLONE, kept) == needed
 
 
 @cache
@@ -557,10 +546,10 @@ def test_lowered_votes_do_not_make_the_record_of_a_majority_durable_on_one_disk(
 
 def test_primary_that_alone_has_every_write_cannot_leave_the_domain():
     state = sample_healthy_pair()
-    assert list_irreplaceable_nodes(state, CLONE, ("node2", "node3"), is_renamed=False) == []
+    assert list_irreplaceable_nodes(state, CLONE, ("node2", "node3")) == []
     replicas = state.replicas[CLONE]
     state = put_replica_set(state, CLONE, replace(replicas, record=replace(replicas.record, guaranteed=0)))
-    assert list_irreplaceable_nodes(state, CLONE, ("node2", "node3"), is_renamed=False) == ["node1"]
+    assert list_irreplaceable_nodes(state, CLONE, ("node2", "node3")) == ["node1"]
 
 
 def test_without_a_verified_record_a_lost_node_without_a_copy_may_be_the_primary():
@@ -579,10 +568,10 @@ def test_comparison_waits_for_an_absent_node_without_a_copy():
     assert "node4" in _list_compared_nodes(state, unverified, view)
 
 
-def test_rename_does_not_rely_on_a_primary_that_has_not_reported():
+def test_update_does_not_rely_on_a_primary_that_has_not_reported():
     state = sample_healthy_pair()
     state = replace(state, replicas={CLONE: replace(state.replicas[CLONE], reports={})})
-    assert list_irreplaceable_nodes(state, CLONE, ("node1", "node3"), is_renamed=True) == ["node2"]
+    assert list_irreplaceable_nodes(state, CLONE, ("node1", "node3")) == ["node2"]
 
 
 def test_running_primary_is_not_adopted_once_its_record_is_unverified():
@@ -590,11 +579,3 @@ def test_running_primary_is_not_adopted_once_its_record_is_unverified():
     assert not may_be_deposed(state, CloneView(state, CLONE))
     state = replace(state, replicas={CLONE: replace(state.replicas[CLONE], is_verified=False)})
     assert may_be_deposed(state, CloneView(state, CLONE))
-
-
-def test_rename_that_loses_the_record_is_refused_while_a_node_without_a_copy_is_offline():
-    state = sample_healthy_pair()
-    nodes = (*state.config.nodes, replace(state.config.nodes[0], name="node4", nodeid=4))
-    state = replace(state, config=replace(state.config, nodes=nodes), protocol=RENAMED_RECORDS_SINCE - 1)
-    renamed = replace(rename_database(state.config), nodes=nodes[:3])
-    assert "node4 is offline" in str(_describe_missing_replicas(state, renamed))

@@ -159,7 +159,6 @@ def test_service_that_has_never_run_is_down_from_its_first_start() -> None:
     status, incidents = read_status(cluster), build_incidents(cluster.build_report())
     assert add_incident_details(status, incidents).problems[0].since_s == began_s
     assert add_incident_details(status, ()).problems[0].since_s == began_wall_s
-    assert add_incident_details(replace(status, protocol=5), ()).problems[0].since_s == 0
 
 
 def test_crash_loop_is_one_outage_that_can_continue_until_the_service_has_stayed_up() -> None:

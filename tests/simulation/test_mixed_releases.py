@@ -1,4 +1,4 @@
-"""The real cores of all releases in one cluster, in virtual time, upgraded and downgraded in every order.
+"""The real cores of this release and the previous one in one cluster, upgraded and downgraded in every order.
 
 Scripted scenarios check after each step that a service has one owner and that all replicas agree.
 The seeded simulator adds its faults and all its rules.
@@ -10,44 +10,38 @@ from itertools import permutations, product
 from random import Random
 
 import pytest
-from tests.simulation.mixed_releases import Cores, Install, MixedWorld, StoryMachine, draw_mixed
+from tests.simulation.mixed_releases import Cores, MixedWorld, StoryMachine, draw_mixed
 from tests.simulation.released_core import ReleasedCore
 from tests.support.releases import (
-    ALL_RELEASES,
-    COMMITS,
     CURRENT,
-    EARLY_RELEASES,
+    PREVIOUS,
     extract_release,
     has_history,
 )
 from tests.support.tiers import mark_long_after
 
-from standfast.cluster import participant
 from standfast.cluster.participant_events import ManagerSwitched, ReadinessChecked
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.story_world import state_of
-from standfast.devtools.simulation.chronicle import AgentCalled, ConditionsChanged
-from standfast.devtools.simulation.faults.fault import Crash, Fault, KillDaemon, PowerCut
+from standfast.devtools.simulation.chronicle import ConditionsChanged
 from standfast.devtools.simulation.run import ScenarioFamily, run_world
-from standfast.devtools.simulation.scenario import Scenario, Scheduled
+from standfast.wire.protocol_versions import CLUSTER_TOO_OLD, PREVIOUS_RELEASE
 from standfast.wire.readiness import ServiceResult
 
-MIXTURES = [one for one in product(ALL_RELEASES, repeat=3) if CURRENT in one and len(set(one)) > 1]
+TOO_OLD = PREVIOUS - 1
+MIXTURES = [releases for releases in product((PREVIOUS, CURRENT), repeat=3) if len(set(releases)) > 1]
 ORDERS = mark_long_after(2, permutations((1, 2, 3)))
-# The other families use features that exclude the early releases.
-RELEASED_FAMILIES = [
+PLAIN_FAMILIES = [
     family
     for family in ScenarioFamily
     if family
     not in ("watchdog", "qdisk", "locks", "clones", "maintenance", "replication", "probe", "stop", "requires")
 ]
-SEEDS = int(os.environ.get("STANDFAST_MIXED_SEEDS", "4"))  # for each kind and set of releases
+SEEDS = int(os.environ.get("STANDFAST_MIXED_SEEDS", "4"))  # for each kind
 SETTING = ("nodes 1 2 3", "service web", "service db", "service mail depend=db")
 
 
-def sample_mixtures(mixtures):
-    """Return the parameters of a test, with all but every seventh in the long tier."""
-    return [pytest.param(one, marks=[pytest.mark.long] * (n % 7 > 0)) for n, one in enumerate(mixtures)]
+needs_history = pytest.mark.skipif(not has_history(), reason="a shallow clone has no earlier release")
 
 
 @pytest.fixture(name="cores", scope="module")
@@ -56,7 +50,7 @@ def _cores(tmp_path_factory: pytest.TempPathFactory) -> Cores:
     directory = tmp_path_factory.mktemp("releases")
     return {
         one: ReleasedCore(extract_release(one, directory / str(one), "src"))
-        for one in COMMITS
+        for one in (TOO_OLD, PREVIOUS)
         if has_history()
     }
 
@@ -92,8 +86,8 @@ class Cluster:
 
 
 @pytest.mark.parametrize("order", ORDERS, ids=str)
-@pytest.mark.parametrize("old", COMMITS)
-def test_upgrade_and_downgrade_touch_no_service(cores: Cores, old: int, order: tuple[int, ...]) -> None:
+def test_upgrade_and_downgrade_touch_no_service(cores: Cores, order: tuple[int, ...]) -> None:
+    old = PREVIOUS
     cluster = Cluster(cores, [old] * 3)
     before, cluster.said, spoken = cluster.owners(), [], []
     for release in (CURRENT, old):
@@ -109,8 +103,8 @@ def test_upgrade_and_downgrade_touch_no_service(cores: Cores, old: int, order: t
     assert spoken == ([old, old, CURRENT, old, old, old] if cores else [CURRENT] * 6)
 
 
-@pytest.mark.parametrize("old", COMMITS)
-def test_entry_in_flight_during_a_downgrade_is_discarded_by_all(cores: Cores, old: int) -> None:
+def test_entry_in_flight_during_a_downgrade_leaves_all_nodes_in_step(cores: Cores) -> None:
+    old = PREVIOUS
     cluster = Cluster(cores, [CURRENT] * 3)
     world, joiner, before = cluster.story.world, cluster.machines[1], cluster.owners()
     joiner.installed = cores.get(old)
@@ -119,25 +113,58 @@ def test_entry_in_flight_during_a_downgrade_is_discarded_by_all(cores: Cores, ol
     world.network.form_views()
     world.feed(cluster.machines[3], ReadinessChecked(results=(ServiceResult(name="service:web"),)))
     cluster.tell("time 20000")
-    assert joiner.skipped == (1 if cores and old < 5 else 0)  # protocol 5 can read the entry
     assert len({state_of(machine).index for machine in cluster.machines.values()}) == 1
     assert (cluster.owners(), cluster.protocols()) == (before, {old if cores else CURRENT})
 
 
-@pytest.mark.parametrize("releases", sample_mixtures(permutations(ALL_RELEASES, 3)), ids=str)
-def test_protocol_follows_the_oldest_member(cores: Cores, releases: tuple[int, ...]) -> None:
-    cluster = Cluster(cores, releases)
-    oldest, older = (releases.index(one) + 1 for one in sorted(releases)[:2])
+@pytest.mark.parametrize("old", [1, 3])
+def test_protocol_follows_the_oldest_member(cores: Cores, old: int) -> None:
+    cluster = Cluster(cores, [PREVIOUS if nodeid == old else CURRENT for nodeid in (1, 2, 3)])
     spoken = [*cluster.protocols()]
-    cluster.install(oldest, CURRENT)
-    for command in ("time 1000", f"dies {older}", f"boots {older}"):
+    for command in (f"dies {old}", f"boots {old}"):
         cluster.tell(command, "time 20000")
         spoken += cluster.protocols()
-    low, middle, high = sorted(releases) if cores else [CURRENT] * 3
-    assert spoken == [low, middle, high, middle]
+
+    assert spoken == ([PREVIOUS, CURRENT, PREVIOUS] if cores else [CURRENT] * 3)
 
 
-@pytest.mark.parametrize("releases", sample_mixtures(MIXTURES), ids=str)
+@needs_history
+@pytest.mark.parametrize("is_cold_start", [False, True])
+def test_release_before_the_previous_one_is_refused(cores: Cores, is_cold_start: bool) -> None:
+    cluster = Cluster(cores, [CURRENT] * 3)
+    cluster.machines[3].installed = cores[TOO_OLD]
+    nodeids = (3, 2, 1) if is_cold_start else (3,)
+    cluster.tell(
+        *(f"dies {nodeid}" for nodeid in nodeids), *(f"boots {nodeid}" for nodeid in nodeids), "time 60000"
+    )
+
+    assert f"node 3 ends: it runs a release before {PREVIOUS_RELEASE}" in "".join(cluster.said)
+    assert (cluster.protocols(), set(cluster.owners().values()) <= {1, 2}, len(cluster.owners())) == (
+        {CURRENT},
+        True,
+        3,
+    )
+
+
+@needs_history
+@pytest.mark.parametrize("new", [1, 3])
+def test_node_that_cannot_join_an_older_cluster_names_the_way(cores: Cores, new: int) -> None:
+    cluster = Cluster(cores, [TOO_OLD] * 3)
+    cluster.install(new, CURRENT)
+
+    assert any(line.startswith(f"node {new} ends") and CLUSTER_TOO_OLD in line for line in cluster.said)
+    assert cluster.protocols() == {TOO_OLD}
+
+
+@needs_history
+def test_node_exits_if_the_previous_release_admits_an_older_one(cores: Cores) -> None:
+    cluster = Cluster(cores, [PREVIOUS, CURRENT, PREVIOUS])
+    cluster.install(3, TOO_OLD)
+
+    assert f"node 2 ends: a node with a release before {PREVIOUS_RELEASE} is joining" in "".join(cluster.said)
+
+
+@pytest.mark.parametrize("releases", mark_long_after(2, MIXTURES), ids=str)
 @pytest.mark.parametrize("lost", [1, 2, 3])
 def test_mixed_cluster_obeys_operators_and_survives_each_node(
     cores: Cores, releases: tuple[int, ...], lost: int
@@ -160,54 +187,25 @@ def test_mixed_cluster_obeys_operators_and_survives_each_node(
 
 
 @pytest.mark.parametrize("kind", [ScenarioFamily.ANY, ScenarioFamily.GUESTS, ScenarioFamily.DEVICES], ids=str)
-@pytest.mark.parametrize(
-    "earlier", mark_long_after(2, [tuple(COMMITS), *((one,) for one in reversed(COMMITS))]), ids=str
-)
-def test_no_seed_with_mixed_releases_breaks_a_rule(
-    cores: Cores, earlier: tuple[int, ...], kind: ScenarioFamily
-) -> None:
-    first = 100_000 * sum(earlier) + 10_000 * RELEASED_FAMILIES.index(kind)
+def test_no_seed_with_mixed_releases_breaks_a_rule(cores: Cores, kind: ScenarioFamily) -> None:
+    first = 100_000 * PREVIOUS + 10_000 * PLAIN_FAMILIES.index(kind)
     results = [
-        run_world(MixedWorld(*draw_mixed(seed, kind, earlier), cores)) for seed in range(first, first + SEEDS)
+        run_world(MixedWorld(*draw_mixed(seed, kind, (PREVIOUS,)), cores))
+        for seed in range(first, first + SEEDS)
     ]
     assert [(r.seed, line) for r in results for line in r.violations] == []
 
 
 # Locks are left out: the lock manager is not part of the core that `ReleasedCore` runs.
 @pytest.mark.parametrize("kind", ["structure", "clones", "maintenance", "replication"])
-@pytest.mark.parametrize(
-    "old", mark_long_after(1, [one for one in reversed(COMMITS) if one not in EARLY_RELEASES])
-)
 @pytest.mark.timeout(600)
-def test_replicas_of_a_recent_release_never_diverge(cores: Cores, kind: str, old: int) -> None:
+def test_replicas_of_the_previous_release_never_diverge(cores: Cores, kind: str) -> None:
     first = 1_000_000 + 10_000 * list(ScenarioFamily).index(kind)
     results = [
-        run_world(MixedWorld(*draw_mixed(seed, ScenarioFamily(kind), (old,)), cores))
+        run_world(MixedWorld(*draw_mixed(seed, ScenarioFamily(kind), (PREVIOUS,)), cores))
         for seed in range(first, first + SEEDS // 2)
     ]
     assert [(r.seed, line) for r in results for line in r.violations] == []
-
-
-@pytest.mark.parametrize("old", EARLY_RELEASES)
-@pytest.mark.parametrize(
-    "fault",
-    [Crash(1, 50), KillDaemon(1, 50), PowerCut((50, 5_000, 9_000))],
-    ids=["reboot", "restart", "cold-start"],
-)
-def test_earlier_release_cannot_join_a_cluster_with_clones(cores: Cores, old: int, fault: Fault) -> None:
-    schedule = (Scheduled(10_000, fault), Scheduled(40_000, Crash(1, 50)))
-    scenario = Scenario(
-        seed=old, nodes=3, services=4, structural=True, policy=4, schedule=schedule, faults_end_ms=41_000
-    )
-    world = MixedWorld(scenario, [Install(9_000, 1, old), Install(39_000, 1, CURRENT)], cores)
-
-    violations = run_world(world).violations
-
-    assert world.counts["roles: promote done"]
-    assert [line[:2] for line in violations] == (["N1"] if cores else [])  # the refusal
-    assert all("protocol" in line for line in violations)
-    calls = [step for step in world.chronicle if isinstance(step, AgentCalled) and step.nodeid == 1]
-    assert not cores or not [call for call in calls if call.starts and 10_000 < call.at_ms < 39_000]
 
 
 def switch_manager(cluster: Cluster, *nodeids: int, stopped: bool) -> None:
@@ -233,22 +231,10 @@ def test_stopping_rgmanager_stops_locked_services() -> None:
     assert cluster.owners() == {}
 
 
-@pytest.mark.parametrize("old", EARLY_RELEASES)
-def test_earlier_release_cannot_join_while_rgmanager_is_stopped(cores: Cores, old: int) -> None:
-    cluster = Cluster(cores, [CURRENT] * 3)
-    switch_manager(cluster, 1, stopped=True)
-    cluster.install(3, old)
-    assert cluster.protocols() == {CURRENT}
-    assert 1 not in cluster.owners().values()
-
-
 @pytest.mark.parametrize("seed", range(SEEDS))
-@pytest.mark.parametrize("is_mixed", [False, True])
-def test_rgmanager_stops_and_starts_amid_faults(cores: Cores, is_mixed: bool, seed: int) -> None:
-    scenario, installs = draw_mixed(seed, RELEASED_FAMILIES[seed % len(RELEASED_FAMILIES)], (2,))
-    # Old nodes are only upgraded here: one that tried to rejoin could be refused.
-    installs = [one for one in installs if is_mixed and (one.at_ms == 0 or one.release == CURRENT)]
-    world, rng = MixedWorld(scenario, installs, cores), Random(seed)
+def test_rgmanager_stops_and_starts_amid_faults(seed: int) -> None:
+    scenario, _ = draw_mixed(seed, PLAIN_FAMILIES[seed % len(PLAIN_FAMILIES)], (PREVIOUS,))
+    world, rng = MixedWorld(scenario, (), {}), Random(seed)
 
     def record_switch() -> None:
         world.chronicle.append(ConditionsChanged(at_ms=world.time.now_ms, nodes=tuple(world.machines)))
@@ -256,13 +242,11 @@ def test_rgmanager_stops_and_starts_amid_faults(cores: Cores, is_mixed: bool, se
     def switch(probability: float) -> None:
         record_switch()
         for machine in world.machines.values():
-            if machine.daemon is not None and machine.core is participant:
+            if machine.daemon is not None:
                 world.deliver_event(
                     machine, machine.daemon.incarnation, ManagerSwitched(stopped=rng.random() < probability)
                 )
 
-    for install in installs:  # a switch takes effect only when the last old node has been upgraded
-        world.time.call_at(install.at_ms, record_switch)
     for _ in range(10):
         world.time.call_at(rng.randrange(scenario.faults_end_ms), lambda: switch(0.5))
     world.time.call_at(scenario.faults_end_ms, lambda: switch(0))
@@ -270,7 +254,7 @@ def test_rgmanager_stops_and_starts_amid_faults(cores: Cores, is_mixed: bool, se
     assert [line for line in run_world(world).violations if not line.startswith("W1")] == []
 
 
-@pytest.mark.parametrize("releases", [(4, CURRENT, CURRENT), (CURRENT, 4, CURRENT)], ids=str)
+@pytest.mark.parametrize("releases", [(PREVIOUS, CURRENT, CURRENT), (CURRENT, PREVIOUS, CURRENT)], ids=str)
 def test_mixed_cluster_completes_a_full_stop(cores: Cores, releases: tuple[int, ...]) -> None:
     cluster = Cluster(cores, releases)
     cluster.tell("stop by=3")

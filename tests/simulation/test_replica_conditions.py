@@ -18,10 +18,8 @@ from standfast.cluster.replicas.orders import build_assignment
 from standfast.cluster.replicas.replica_set import ReplicaReported
 from standfast.cluster.replicas.replica_state import (
     apply_replica_report,
-    is_report_needed,
     update_replica_sets,
 )
-from standfast.cluster.replication.releases import reset_newer_protocol_fields
 from standfast.cluster.state import ConfigRequest
 from standfast.cluster.store.durable_store import FENCING, StoredRecord
 from standfast.cluster.store.store_replication import write_record_if_changed
@@ -271,17 +269,6 @@ def test_only_a_standby_that_the_primary_does_not_use_is_told_that_it_is_dropped
     state = Run(3, "node2", PAUSED).state
     orders = [build_assignment(state, "service:s0", nodeid).order for nodeid in (1, 2, 3)]
     assert [order.is_dropped for order in orders] == [False, True, False]
-
-
-def test_earlier_protocol_keeps_only_the_text():
-    state = Run(2, "node2", PAUSED).state
-    fact = state.replicas["service:s0"].reports["node2"]
-    state = reset_newer_protocol_fields(replace(state, protocol=3), 3)
-    report = state.replicas["service:s0"].reports["node2"].report
-    assert (report.conditions, report.problem) == ((), "it was paused")
-    assert not is_report_needed(state, fact, 2)
-    state = apply_replica_report(state, replace(fact, lost=("node1",)), 2)
-    assert state.replicas["service:s0"].reports["node2"].report == report
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""The earlier releases with which the checkout must stay compatible, taken from its git history."""
+"""The earlier releases, taken from the git history. The checkout mixes with the last one, and reads the files of all."""
 
 import os
 import subprocess
@@ -20,9 +20,7 @@ COMMITS = {
 """The commit of each release, by the protocol version that it speaks. Tests identify a release by that version."""
 
 CURRENT = PROTOCOL_VERSION
-ALL_RELEASES = (*COMMITS, CURRENT)
-EARLY_RELEASES = (1, 2)
-"""The releases without the durable store, clones, locks, maintenance mode and shared storage."""
+PREVIOUS = max(COMMITS)
 
 
 def has_history() -> bool:

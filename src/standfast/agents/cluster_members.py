@@ -48,7 +48,6 @@ class Members(Struct, frozen=True):
 
     nodes: tuple[Peer, ...] = ()
     quorate: bool = False
-    protocol: int = 0
     services: tuple[_Service, ...] | None = None
 
     @property

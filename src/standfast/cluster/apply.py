@@ -103,20 +103,6 @@ from standfast.services.state.sorted_records import (
 )
 from standfast.wire.control.fencing import AgentRun
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import (
-    CLONES_SINCE,
-    DEFERRAL_SINCE,
-    EXCLUSION_SINCE,
-    HEALTH_SINCE,
-    PROBATION_SINCE,
-    ROLLBACK_SINCE,
-    ROLLOUT_SINCE,
-    STORE_SINCE,
-    STUCK_STOPS_SINCE,
-    SUSPENSION_SINCE,
-    UNIT_PLACEMENT_SINCE,
-    UNPROVEN_SINCE,
-)
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
@@ -185,12 +171,7 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
     if isinstance(fact, ReadinessReported):
         return apply_readiness_report(state, fact, member)
     if isinstance(fact, entries.StuckStopsReported):
-        is_known = state.protocol >= STUCK_STOPS_SINCE
-        return (
-            membership.replace_member(state, replace(member, stuck_stops=fact.services))
-            if is_known
-            else state
-        )
+        return membership.replace_member(state, replace(member, stuck_stops=fact.services))
     if isinstance(fact, Survey):
         return apply_survey(state, fact, sender)
     if isinstance(fact, RequestWithdrawn):
@@ -202,7 +183,7 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
     if isinstance(fact, EndpointsReported):
         return end_answered_outages(apply_endpoint_report(state, fact, member), fact.changes)
     if isinstance(fact, StorePersisted):
-        return state if state.protocol < STORE_SINCE else apply_store_persisted(state, fact, sender)
+        return apply_store_persisted(state, fact, sender)
     state = membership.record_last_report(state, member, describe_last_report(fact))
     return clear_rejoined_victim(_apply_work_report(state, fact, state.member(sender) or member), sender)
 
@@ -217,7 +198,7 @@ def _apply_work_report(state: ClusterState, fact: entries.WorkFact, member: Memb
             | service_proposal.InterruptionReported()
             | service_proposal.ProbeDelayed()
         ):
-            return _apply_service_report(state, fact, sender) if state.protocol >= EXCLUSION_SINCE else state
+            return _apply_service_report(state, fact, sender)
         case entries.FenceResult():
             return _apply_fence_result(state, fact, sender)
         case entries.ConfigStaged():
@@ -237,11 +218,7 @@ def _apply_work_report(state: ClusterState, fact: entries.WorkFact, member: Memb
         case entries.ManagerReported(stopped=stopped):
             return membership.set_service_manager_state(state, sender, stopped=stopped)
         case RolloutReported():
-            return (
-                state
-                if state.protocol < ROLLOUT_SINCE
-                else replace(state, rollout=apply_rollout_report(state.rollout, fact))
-            )
+            return replace(state, rollout=apply_rollout_report(state.rollout, fact))
         case entries.NodeVacated():
             return leaving.apply_node_vacated(state, sender, member.incarnation)
         case _:
@@ -249,8 +226,6 @@ def _apply_work_report(state: ClusterState, fact: entries.WorkFact, member: Memb
 
 
 def _apply_health_report(state: ClusterState, member: Member, fact: HealthReported) -> ClusterState:
-    if state.protocol < HEALTH_SINCE:
-        return state
     health = reset_newer_protocol_fields(fact, state.protocol)
     state = record_guest_disks(state, member.nodeid, health.resources)
     member = replace(member, remarks=health.remarks, storage=health.storage, resources=health.resources)
@@ -365,7 +340,7 @@ def _apply_request_proposal(state: ClusterState, proposal: cluster_proposal.Requ
 def _apply_service_steps(state: ClusterState, steps: list[ServiceProposal]) -> ClusterState:
     """Apply consecutive proposals for services, except starts that would now break a constraint."""
     starts = any(isinstance(step, service_proposal.Start | service_proposal.Migrate) for step in steps)
-    if starts and state.protocol >= CLONES_SINCE and has_start_requirements(state):
+    if starts and has_start_requirements(state):
         steps = list(drop_unsafe_starts(steps, build_scheduler_context(state, state.now_ms).placement))
     placements = [s for s in steps if isinstance(s, service_proposal.Start | service_proposal.KeepPlacement)]
     if len(placements) == len(steps) > 1:
@@ -404,16 +379,13 @@ def _apply_service_proposal(state: ClusterState, proposal: ServiceProposal) -> C
     record = state.service(proposal.service)
     if record is None or record.generation != proposal.generation:
         return state
-    if (
-        isinstance(proposal, service_proposal.Freeze)
-        and state.protocol >= SUSPENSION_SINCE
-        and all(request.id != proposal.request for request in state.requests)
+    if isinstance(proposal, service_proposal.Freeze) and all(
+        request.id != proposal.request for request in state.requests
     ):
         return state  # its request was withdrawn
     changed = transitions.apply_service_proposal(record, proposal, state.wall_s)
-    if changed is not None and state.protocol >= UNIT_PLACEMENT_SINCE:
+    if changed is not None:
         changed = update_node_lists(record, changed, proposal, state.member, state.now_ms)
-    if changed is not None and state.protocol >= PROBATION_SINCE:
         changed = update_probation(record, changed, proposal, state.now_ms, state.wall_s)
         changed = keep_outage_open(state, record, changed, proposal)
     state = _replace_service(_update_fail_count(state, record, proposal), record, changed)
@@ -445,12 +417,9 @@ def _update_fail_count(state: ClusterState, record: ServiceRecord, proposal: Ser
     ):
         fail_counts = clear_fail_count(fail_counts, record.name)
     elif isinstance(proposal, service_proposal.Start | service_proposal.FinishOperation):
-        definition = (
-            (record.running_definition or record.definition) if state.protocol >= ROLLBACK_SINCE else 0
-        )
+        definition = record.running_definition or record.definition
         fail_counts = increment_fail_count(fail_counts, record, state.wall_s, definition)
-    must_record = fail_counts != state.fail_counts and state.protocol >= HEALTH_SINCE
-    return replace(state, fail_counts=fail_counts) if must_record else state
+    return state if fail_counts == state.fail_counts else replace(state, fail_counts=fail_counts)
 
 
 def _fail_superseded_request(state: ClusterState, request: str) -> ClusterState:
@@ -467,28 +436,22 @@ def _apply_service_report(state: ClusterState, fact: ServiceFact, sender: NodeId
     if record is None:
         return state
     changed = transitions.apply_service_report(record, fact, sender, state.wall_s)
-    if (
-        isinstance(fact, service_proposal.DefinitionApplied)
-        and record.running_definition
-        and state.protocol >= UNPROVEN_SINCE
-    ):
+    if isinstance(fact, service_proposal.DefinitionApplied) and record.running_definition:
         # The activation has reset the counts, unless only timeouts have changed.
         changed = replace(changed, restarts=record.restarts, failures_ms=record.failures_ms)
-    if state.protocol >= EXCLUSION_SINCE:
-        if (
-            isinstance(fact, service_proposal.StatusCheckFailed)
-            and transitions.is_late_failure_report(record, fact, sender)
-            and disables_on_failure(state, record.name)
-        ):
-            changed = transitions.apply_late_failure_report(record, fact)
-        changed = transitions.update_state_dependent_fields(record, changed)
-        if isinstance(fact, service_proposal.StatusCheckFailed) and changed.generation != record.generation:
-            changed = apply_on_fail(changed, state.config, fact.text)
-        elif changed.state is not record.state:
-            changed = withhold_fencing(state, changed)
-    if state.protocol >= PROBATION_SINCE:
-        changed = record_run_times(record, changed, fact, state.now_ms)
-    state = _replace_service(state, record, record_agent_failure(record, changed, fact, state.protocol))
+    if (
+        isinstance(fact, service_proposal.StatusCheckFailed)
+        and transitions.is_late_failure_report(record, fact, sender)
+        and disables_on_failure(state, record.name)
+    ):
+        changed = transitions.apply_late_failure_report(record, fact)
+    changed = transitions.update_state_dependent_fields(record, changed)
+    if isinstance(fact, service_proposal.StatusCheckFailed) and changed.generation != record.generation:
+        changed = apply_on_fail(changed, state.config, fact.text)
+    elif changed.state is not record.state:
+        changed = withhold_fencing(state, changed)
+    changed = record_run_times(record, changed, fact, state.now_ms)
+    state = _replace_service(state, record, record_agent_failure(record, changed, fact))
     return end_answered_outages(state, (record.name,)) if changed.down_since_s else state
 
 
@@ -517,7 +480,7 @@ def _apply_fence_result(state: ClusterState, fact: entries.FenceResult, sender: 
         waited=membership.list_services_awaiting_fencing(state, fact.victim),
         now_s=state.wall_s + late_ms // 1000,
         giving_back=fact.giving_back,
-        deferral=fact.deferral if state.protocol >= DEFERRAL_SINCE else "",
+        deferral=fact.deferral,
     )
     removed = state.fence.victim(fact.victim) is not None and domain.victim(fact.victim) is None
     state = replace(state, fence=domain)
@@ -541,8 +504,7 @@ def _update_fence_device_failures(
         now_s=state.wall_s + late_ms // 1000,
         round=fence.checks_asked,
     )
-    must_record = failures != fence.device_failures and state.protocol >= HEALTH_SINCE
-    return replace(fence, device_failures=failures) if must_record else fence
+    return fence if failures == fence.device_failures else replace(fence, device_failures=failures)
 
 
 def _apply_manual_fence_ack(state: ClusterState, proposal: cluster_proposal.Override) -> ClusterState:

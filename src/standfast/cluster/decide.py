@@ -80,12 +80,7 @@ from standfast.services.state.on_fail import (
 from standfast.services.state.proposal import Answer, ServiceRequest, Start, Stop
 from standfast.services.state.record import ServiceState
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import (
-    CANCELLABLE_STOP_SINCE,
-    IMPAIRMENT_SINCE,
-    MANUAL_STARTS_SINCE,
-    NEGOTIATION_SINCE,
-)
+from standfast.wire.protocol_versions import PREVIOUS_RELEASE, PROTOCOL_VERSION_MIN
 from standfast.wire.reasons import Reason, ReasonCode
 
 _DECIDING = "deciding a request"
@@ -133,7 +128,7 @@ def decide(
             BeginEpoch(
                 synced=view.synced,
                 hosts=view.hosts,
-                hung=view.hung if state.protocol >= IMPAIRMENT_SINCE else (),
+                hung=view.hung,
                 because=ReasonCode.NEW_VIEW(number=view.view_id),
             ),
         )
@@ -211,9 +206,7 @@ def choose_protocol(state: ClusterState, view: CoordinatorView) -> int:
 
     It is lowered before an older node gets its snapshot, so that node can apply every entry that follows.
     """
-    lowest = min(map(_get_protocol, state.members), default=0)
-    if lowest < NEGOTIATION_SINCE:
-        return state.protocol
+    lowest = min(map(_get_protocol, state.members), default=state.protocol)
     return (
         lowest
         if view.synced == view.members
@@ -243,7 +236,7 @@ def list_joiners(state: ClusterState, view: CoordinatorView) -> tuple[Joiner, ..
 
 def find_join_refusal(state: ClusterState, hello: Hello) -> Reason | None:
     """Return why a node is not allowed to join, or None if it is."""
-    if state.halt is not None and not (state.halt.keeps_members and hello.protocol >= CANCELLABLE_STOP_SINCE):
+    if state.halt is not None and not state.halt.keeps_members:
         return ReasonCode.JOIN_WHILE_HALTING()
     node = state.node(hello.nodeid)
     if node is None:
@@ -252,7 +245,12 @@ def find_join_refusal(state: ClusterState, hello: Hello) -> Reason | None:
         )
     if node.name.lower() != hello.name.lower():
         return ReasonCode.NODE_NAME_DIFFERS(number=hello.nodeid, node=node.name, name=hello.name)
-    if hello.protocol < cluster_state.PROTOCOL_VERSION_MIN or hello.protocol_min > state.protocol:
+    if hello.protocol < PROTOCOL_VERSION_MIN:
+        # A sentence, because that node's release cannot display a newer code.
+        return ReasonCode.TEXT(
+            text=f"it runs a release before {PREVIOUS_RELEASE}, which cannot join this cluster; upgrade that node"
+        )
+    if hello.protocol_min > state.protocol:
         return ReasonCode.PROTOCOL_MISMATCH(
             low=hello.protocol_min, high=hello.protocol, version=state.protocol
         )
@@ -389,9 +387,6 @@ def _decide_cluster_requests(state: ClusterState, view: CoordinatorView, now_ms:
         if isinstance(request, cluster_state.LeaveRequest | cluster_state.DrainRequest):
             if not list_unsearched_nodes(state, request):
                 proposals.append(_decide_leave_or_drain(state, request))
-        elif isinstance(request, cluster_state.RemovalRequest) and state.protocol < MANUAL_STARTS_SINCE:
-            text = ReasonCode.TEXT(text="a node with an earlier release has joined; repeat the command")
-            proposals.append(Answer(request=request.id, code=Code.FAIL, because=text, text=text))
         elif isinstance(request, cluster_state.OverrideRequest):
             proposals.append(_decide_manual_fence_ack(state, view, request))
         elif isinstance(request, cluster_state.FenceIntentRequest | cluster_state.FencedRequest):

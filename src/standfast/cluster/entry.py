@@ -20,7 +20,6 @@ from standfast.cluster.roles.facts import BarrierFact
 from standfast.cluster.rollout.rollout_state import RolloutReported
 from standfast.cluster.services.readiness import ReadinessReported
 from standfast.cluster.state import (
-    PROTOCOL_VERSION_MIN,
     ClusterState,
     ConfigRequest,
     HaltRequest,
@@ -36,8 +35,7 @@ from standfast.services.state.proposal import ServiceFact
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.control.fencing import AgentRun
 from standfast.wire.ledger import Requester
-from standfast.wire.protocol_versions import REASONS_SINCE
-from standfast.wire.reason_encoding import decode_reason_hook, encode_reason, to_legacy_text
+from standfast.wire.reason_encoding import decode_reason_hook, encode_reason
 
 
 class Lineage(Struct, frozen=True):
@@ -133,7 +131,7 @@ class Inventory(Struct, frozen=True, tag=True, kw_only=True):
     broken: tuple[ServiceName, ...] = ()
     watchdog_ms: int = 0  # timeout of the node's armed watchdog; 0: none
     newer_config: int = 0  # the configuration version that it offers to the cluster; 0: none
-    # Services that are still being probed or stopped. They are in `broken` too, which is safe for earlier releases.
+    # Services that are still being probed or stopped. They are in `broken` too.
     pending: tuple[ServiceName, ...] = ()
     resources: dict[ServiceName, tuple[Identity, ...]] = {}  # left by an earlier daemon, possibly running
     manager_stopped: bool = False
@@ -308,20 +306,11 @@ ENTRY_BYTES_MAX = 16 * 1024 * 1024  # the largest message that every engine acce
 
 _decoder: msgspec.json.Decoder[Entry] = msgspec.json.Decoder(Entry, dec_hook=decode_reason_hook)
 _encoder = msgspec.json.Encoder(enc_hook=encode_reason)
-_legacy_encoder = msgspec.json.Encoder(enc_hook=to_legacy_text)
 
 
-def encode(entry: Entry, protocol: int = PROTOCOL_VERSION_MIN) -> bytes:
-    """Encode an entry as the payload of an engine message. `protocol` is a version that the whole view speaks."""
-    is_current = get_encoding_protocol(entry, protocol) >= REASONS_SINCE
-    return (_encoder if is_current else _legacy_encoder).encode(entry)
-
-
-def get_encoding_protocol(entry: Entry, protocol: int) -> int:
-    """Return the protocol version in which to encode an entry for a view that speaks `protocol`."""
-    if isinstance(entry, Snapshot):  # its joiners need the exact state, whichever other nodes are in the view
-        return min((entry.state.protocol, *(joiner.protocol for joiner in entry.joiners)))
-    return protocol
+def encode(entry: Entry) -> bytes:
+    """Encode an entry as the payload of an engine message."""
+    return _encoder.encode(entry)
 
 
 def encode_entry_key(entry: Entry) -> bytes:

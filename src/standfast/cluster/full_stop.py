@@ -31,7 +31,6 @@ from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.control.maintenance import DifferenceKind
 from standfast.wire.operations import Code, Operation
-from standfast.wire.protocol_versions import CANCELLABLE_STOP_SINCE
 from standfast.wire.reasons import ReasonCode
 
 _REFUSED_OPERATIONS = (*START_OPERATIONS, Operation.MIGRATE, Operation.FREEZE)
@@ -54,7 +53,7 @@ def advance_halt(state: ClusterState) -> ClusterState:
     The step is derived from the state again, so a late proposal cannot make the members leave after a cancellation.
     """
     halt = state.halt
-    if halt is None or not halt.begun or state.protocol < CANCELLABLE_STOP_SINCE or state.maintenance:
+    if halt is None or not halt.begun or state.maintenance:
         return state
     if list_cancellations(state):
         return _cancel_after_survey(state)

@@ -18,7 +18,7 @@ class Remark(Struct, frozen=True, omit_defaults=True):
     service: ServiceName
     text: str
     check: str = ""  # a value of wire.health.Check for the node, or of OverdueAction for a service
-    fields: WarningFields | None = None  # None before protocol 4
+    fields: WarningFields | None = None
 
 
 class HealthReported(Struct, frozen=True, tag="Remarked", kw_only=True, omit_defaults=True):

@@ -17,7 +17,6 @@ from standfast.services.modes import is_start_wanted
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.services.work.reconcile import Phase, ServiceWork
 from standfast.wire.health import IMPAIRING, Cause, CauseKind, Check, OverdueAction
-from standfast.wire.protocol_versions import IMPAIRMENT_SINCE, SHORTAGE_BYPASS_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 STOPPING_STATES = frozenset({ServiceState.STOPPING, ServiceState.RECOVERABLE})
@@ -52,8 +51,6 @@ def index_agent_shortages(state: ClusterState) -> dict[NodeId, Reason]:
 
 def list_bypassed_nodes(state: ClusterState) -> list[str]:
     """Return the names of the members that notifications and elections do not wait for, as they cannot run agents."""
-    if state.protocol < SHORTAGE_BYPASS_SINCE:
-        return []
     return [state.name_of(nodeid) for nodeid in index_agent_shortages(state)]
 
 
@@ -90,7 +87,7 @@ def may_fence_impaired_node(state: ClusterState, nodeid: NodeId) -> bool:
 
     A node with a frozen service is spared, because an operator is working on it.
     """
-    if state.protocol < IMPAIRMENT_SINCE or state.locked or any(member.killed for member in state.members):
+    if state.locked or any(member.killed for member in state.members):
         return False
     return find_frozen_service(state, nodeid) is None and can_be_fenced(state, nodeid)
 

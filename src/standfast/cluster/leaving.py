@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from standfast.cluster.membership import reevaluate_placement, replace_member
 from standfast.cluster.modes import find_frozen_service, is_in_standby
-from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.services.service_order import get_dependency_graph
 from standfast.cluster.state import ClusterState, Drained
@@ -23,12 +22,6 @@ from standfast.services.scheduler.planned_stops import find_departure_obstacle
 from standfast.services.state import transitions
 from standfast.services.state.record import ServiceState
 from standfast.services.state.sorted_records import upsert_record
-from standfast.wire.protocol_versions import (
-    CANCELLABLE_STOP_SINCE,
-    GUEST_STANDBY_SINCE,
-    MANAGER_SINCE,
-    STANDBY_REASON_SINCE,
-)
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
@@ -57,7 +50,7 @@ def set_leaving(state: ClusterState, nodeid: NodeId, *, leaving: bool, remove: b
 
 def set_drained(state: ClusterState, nodeid: NodeId, *, drained: bool) -> ClusterState:
     """Drain or undrain a node. A drain stays in effect even if the node leaves or restarts."""
-    for record in filter(is_held_in_standby, state.services if state.protocol >= GUEST_STANDBY_SINCE else ()):
+    for record in filter(is_held_in_standby, state.services):
         if record.owner == nodeid:  # a repeated standby tries its migration again
             released = replace(record, because=ReasonCode.TEXT(text="its last migration failed"))
             state = replace(state, services=upsert_record(state.services, released))
@@ -78,7 +71,7 @@ def set_drained(state: ClusterState, nodeid: NodeId, *, drained: bool) -> Cluste
 
 def set_standby_reason(state: ClusterState, nodeid: NodeId, reason: str) -> ClusterState:
     """Record why a node is in standby. An empty reason keeps the present one."""
-    if not reason or state.protocol < STANDBY_REASON_SINCE:
+    if not reason:
         return state
     drained = (
         replace(drained, reason=reason) if drained.nodeid == nodeid else drained for drained in state.drained
@@ -90,7 +83,7 @@ def proceed_or_cancel_cluster_stop(state: ClusterState, *, proceed: bool) -> Clu
     """Begin to stop if the next configuration is on every disk (`proceed`); otherwise cancel the full stop."""
     if state.halt is None or not proceed:
         return replace(state, halt=None)
-    if state.protocol >= CANCELLABLE_STOP_SINCE and state.maintenance is None:
+    if state.maintenance is None:
         return replace(state, halt=replace(state.halt, begun=True, keeps_members=True))
     members = tuple(replace(m, leaving=state.maintenance is None) for m in state.members)
     return replace(state, members=members, halt=replace(state.halt, begun=True))
@@ -158,8 +151,6 @@ def describe_drain_obstacle(
 
 def find_manager_stop_obstacle(state: ClusterState, nodeid: NodeId) -> str:
     """Return why a node's service manager cannot stop, or "" if it can."""
-    if unmet := describe_unmet_requirement(Requirement(MANAGER_SINCE, "membership without rgmanager"), state):
-        return f"{unmet}, or use: standfast node standby {state.name_of(nodeid)}"
     return str(describe_leave_obstacle(state, nodeid) or describe_frozen_service(state, nodeid))
 
 

@@ -13,39 +13,28 @@ from standfast.cluster.replication.releases import reset_newer_protocol_fields
 from standfast.cluster.services.endpoints import build_endpoint_report
 from standfast.cluster.services.guest_disks import record_guest_disks
 from standfast.cluster.services.readiness import build_readiness_report
-from standfast.wire.protocol_versions import (
-    ENDPOINTS_SINCE,
-    HEALTH_SINCE,
-    MANAGER_SINCE,
-    READINESS_SINCE,
-    STORAGE_SINCE,
-    STUCK_STOPS_SINCE,
-)
 
 
 def reconcile_member_record(step: Reconciliation) -> None:
-    """Report the node's health, readiness, links, service manager, lock manager and stuck stops wherever the state differs.
-
-    Each report waits until every node of the view can read it.
-    """
-    member, own_work, protocol = step.member, step.own_work, step.protocol
+    """Report the node's health, readiness, links, service and lock managers and stuck stops where the state differs."""
+    member, own_work = step.member, step.own_work
     _report_health(step)
-    if own_work.links_and_mounts not in {"", member.links_and_mounts} and protocol >= HEALTH_SINCE:
+    if own_work.links_and_mounts not in {"", member.links_and_mounts}:
         step.facts.append(LinksAndMountsReported(seen=own_work.links_and_mounts))
-    if not own_work.awaits_readiness and protocol >= READINESS_SINCE:
+    if not own_work.awaits_readiness:
         results = member.readiness if own_work.readiness is None else own_work.readiness
         changes = build_readiness_report(member.readiness, results)
         if changes.changed or changes.removed or member.awaits_readiness:
             step.facts.append(changes)
-    if own_work.manager_stopped != member.manager_stopped and protocol >= MANAGER_SINCE:
+    if own_work.manager_stopped != member.manager_stopped:
         step.facts.append(ManagerReported(stopped=own_work.manager_stopped))
-    if own_work.dlm is not None and protocol >= STORAGE_SINCE:
+    if own_work.dlm is not None:
         in_use = own_work.dlm is not DlmPhase.STOPPED
         if in_use != member.uses_dlm:
             step.facts.append(DlmUseReported(in_use=in_use))
-    if own_work.endpoints != member.endpoints and protocol >= ENDPOINTS_SINCE:
+    if own_work.endpoints != member.endpoints:
         step.facts.append(build_endpoint_report(member.endpoints, own_work.endpoints))
-    if (step.state.replicas or member.stuck_stops) and protocol >= STUCK_STOPS_SINCE:
+    if step.state.replicas or member.stuck_stops:
         stuck = list_stuck_stops(step.state, member, own_work)
         if stuck != member.stuck_stops:
             step.facts.append(StuckStopsReported(services=stuck))
@@ -59,7 +48,6 @@ def _report_health(step: Reconciliation) -> None:
     if (
         own_work.remarks is not None
         and (own_work.remarks, own_work.storage, own_work.resources, own_work.has_alert_service) != reported
-        and step.protocol >= HEALTH_SINCE
     ):
         report = reset_newer_protocol_fields(
             HealthReported(

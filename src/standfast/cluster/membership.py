@@ -22,7 +22,6 @@ from standfast.cluster.state import (
     ClusterState,
     Member,
     MemberStatus,
-    reset_protocol_2_fields,
 )
 from standfast.cluster.storage.dlm_use import may_hold_dlm_locks
 from standfast.cluster.store.durable_store import FREEZE, JOINED, MEMBER, decode_value, get_record
@@ -45,7 +44,6 @@ from standfast.services.state import transitions
 from standfast.services.state.failed_nodes import allow_check_failover, forget_departed_node
 from standfast.services.state.handover import mark_joining_node_handovers
 from standfast.services.state.record import Flag, ServiceRecord, ServiceState, add_possible_host, is_guest
-from standfast.wire import protocol_versions
 from standfast.wire.control.fencing import AgentRun
 from standfast.wire.reasons import DAEMON_HUNG, Reason, ReasonCode
 
@@ -90,21 +88,14 @@ def overtake_epoch(state: ClusterState, joiner: Joiner) -> ClusterState:
     seen = joiner.epoch_seen
     if seen.number < state.epoch or seen == state.current_epoch:
         return state
-    is_known = state.protocol >= protocol_versions.RISING_EPOCHS_SINCE
-    return replace(state, epoch=seen.number + 1, kept=()) if is_known else state
+    return replace(state, epoch=seen.number + 1, kept=())
 
 
 def _has_left_cleanly(state: ClusterState, member: Member) -> bool:
-    """Whether it left cleanly, with no kernel lockspace, and no lock holder or service that may still run on it.
-
-    Earlier protocols excuse undecided services, because their nodes may leave during an update that adds one.
-    """
+    """Whether it left cleanly, with no kernel lockspace, and no lock holder or service that may still run on it."""
     if may_hold_dlm_locks(state, member) or member.uses_locks:
         return False
-    held_for = (r for r in state.services if member.nodeid in r.may_run_on)
-    return member.leaving and all(
-        r.is_new and state.protocol < protocol_versions.EXCLUSION_SINCE for r in held_for
-    )
+    return member.leaving and all(member.nodeid not in r.may_run_on for r in state.services)
 
 
 def mark_member_lost(state: ClusterState, member: Member, reason: Reason) -> ClusterState:
@@ -135,8 +126,7 @@ def mark_member_lost(state: ClusterState, member: Member, reason: Reason) -> Clu
     state = replace(_remove_member(state, member.nodeid), fence=domain)
     state = replace(state, services=tuple(_mark_possibly_running(s, member.nodeid) for s in state.services))
     staying = tuple(transitions.mark_migration_target_lost(s, member.nodeid) for s in state.services)
-    if state.protocol >= protocol_versions.MANUAL_STARTS_SINCE:
-        staying = tuple(add_possible_host(s, member.nodeid) if s.frozen else s for s in staying)
+    staying = tuple(add_possible_host(s, member.nodeid) if s.frozen else s for s in staying)
     state = replace(state, services=staying)
     return _mark_services_maybe_on_victims(state) if _can_multi_node_minority_win(state) else state
 
@@ -217,11 +207,8 @@ def admit_node(state: ClusterState, joiner: Joiner, now_ms: int) -> ClusterState
         readiness=() if before is None else before.readiness,
         joined_epoch=state.epoch,
         joined_s=state.wall_s,
+        joined_ms=_find_join_time_ms(state, joiner) if before is None else before.joined_ms,
     )
-    if state.protocol >= protocol_versions.FAILBACK_DELAY_SINCE:
-        member = replace(
-            member, joined_ms=_find_join_time_ms(state, joiner) if before is None else before.joined_ms
-        )
     members = tuple(sorted((*_list_other_members(state, nodeid), member), key=lambda m: m.nodeid))
     boots = tuple(
         sorted(
@@ -247,15 +234,13 @@ def admit_node(state: ClusterState, joiner: Joiner, now_ms: int) -> ClusterState
 
 def _was_online_before_restart(state: ClusterState, joiner: Joiner) -> bool:
     """Return True if the node was online when all daemons exited, and has not rebooted since."""
-    is_stored = min(state.protocol, joiner.protocol) >= protocol_versions.STORED_RECORDS_SINCE
-    return is_stored and get_record(state.store, MEMBER, str(joiner.nodeid)).value == joiner.boot_id
+    return get_record(state.store, MEMBER, str(joiner.nodeid)).value == joiner.boot_id
 
 
 def _find_join_time_ms(state: ClusterState, joiner: Joiner) -> int:
     """Return the cluster time at which a node became a member: now, unless only the daemons have restarted."""
-    is_stored = min(state.protocol, joiner.protocol) >= protocol_versions.JOIN_TIMES_SINCE
     joined_s = decode_value(get_record(state.store, JOINED, str(joiner.nodeid)), int)
-    if not is_stored or joined_s is None or not _was_online_before_restart(state, joiner):
+    if joined_s is None or not _was_online_before_restart(state, joiner):
         return state.now_ms
     return state.now_ms - 1000 * max(0, state.wall_s - joined_s)
 
@@ -263,7 +248,7 @@ def _find_join_time_ms(state: ClusterState, joiner: Joiner) -> int:
 def negotiate_protocol(state: ClusterState, protocol: int) -> ClusterState:
     """Change the protocol version, if all members can follow and no feature in use needs a higher one."""
     lowest = min((m.protocol for m in state.members), default=0)
-    if protocol == state.protocol or lowest < max(protocol, protocol_versions.NEGOTIATION_SINCE):
+    if protocol == state.protocol or lowest < protocol:
         return state
     return (
         state
@@ -274,17 +259,8 @@ def negotiate_protocol(state: ClusterState, protocol: int) -> ClusterState:
 
 def _set_protocol_and_reset_fields(state: ClusterState, protocol: int) -> ClusterState:
     """Reset the fields that an older member drops: it may pass the state on without them, so copies could differ."""
-    if protocol < protocol_versions.HEALTH_SINCE:  # exactly the fields that version 2 of the protocol resets
-        members = tuple(replace(m, remarks=(), links_and_mounts="") for m in state.members)
-        state = replace(reset_protocol_2_fields(state), members=members)
-    state = releases.reset_newer_protocol_fields(
-        state, max(protocol_versions.HEALTH_SINCE, min(protocol, state.protocol))
-    )
-    return replace(
-        state,
-        protocol=protocol,
-        awaited_configs=state.awaited_configs if protocol >= protocol_versions.CONFIG_OFFER_SINCE else None,
-    )
+    state = releases.reset_newer_protocol_fields(state, min(protocol, state.protocol))
+    return replace(state, protocol=protocol)
 
 
 def _apply_reboot(state: ClusterState, nodeid: NodeId) -> ClusterState:
@@ -313,18 +289,19 @@ def bring_member_online(state: ClusterState, sender: NodeId, inventory: Inventor
     ):
         return state
     online = replace(
-        member, status=MemberStatus.ONLINE, has_been_online=True, watchdog_ms=inventory.watchdog_ms
+        member,
+        status=MemberStatus.ONLINE,
+        has_been_online=True,
+        watchdog_ms=inventory.watchdog_ms,
+        offered_version=inventory.newer_config,
+        awaits_readiness=inventory.awaits_readiness,
     )
-    if state.protocol >= protocol_versions.CONTENT_SINCE:
-        online = replace(online, offered_version=inventory.newer_config)
-    if state.protocol >= protocol_versions.READINESS_SINCE:
-        online = replace(online, awaits_readiness=inventory.awaits_readiness)
     state = replace(replace_member(state, online), services=merge_inventory(state, sender, inventory))
     state = return_released_services(state, sender, inventory.running)
     state = set_service_manager_state(state, sender, stopped=inventory.manager_stopped)
     if state.awaited_configs and not inventory.newer_config:
         state = replace(state, awaited_configs=tuple(n for n in state.awaited_configs if n != sender))
-    if not has_failed_stops(state, inventory) or _is_late_after_restart(state, member):
+    if not has_failed_stops(inventory) or _is_late_after_restart(state, member):
         domain = move_victim_to_history(
             state.fence,
             sender,
@@ -345,21 +322,13 @@ def _is_late_after_restart(state: ClusterState, member: Member) -> bool:
     """
     victim = state.fence.victim(member.nodeid)
     is_absent_at_startup = victim is not None and victim.reason.code is ReasonCode.ABSENT_AT_STARTUP
-    return (
-        state.protocol >= protocol_versions.STORED_RECORDS_SINCE
-        and is_absent_at_startup
-        and member.has_been_online
-    )
+    return is_absent_at_startup and member.has_been_online
 
 
 def set_service_manager_state(state: ClusterState, nodeid: NodeId, *, stopped: bool) -> ClusterState:
     """Record that a member's service manager has stopped or started. For placement, a start is like a node joining."""
     member = state.member(nodeid)
-    if (
-        member is None
-        or member.manager_stopped == stopped
-        or state.protocol < protocol_versions.MANAGER_SINCE
-    ):
+    if member is None or member.manager_stopped == stopped:
         return state
     state = replace_member(state, replace(member, manager_stopped=stopped))
     return state if stopped else reevaluate_placement(state)
@@ -367,18 +336,14 @@ def set_service_manager_state(state: ClusterState, nodeid: NodeId, *, stopped: b
 
 def record_dlm_use(state: ClusterState, member: Member, *, in_use: bool) -> ClusterState:
     """Record whether a member may have kernel lockspaces."""
-    return (
-        state
-        if state.protocol < protocol_versions.STORAGE_SINCE
-        else replace_member(state, replace(member, uses_dlm=in_use))
-    )
+    return replace_member(state, replace(member, uses_dlm=in_use))
 
 
 def remove_node_fenced_on_request(state: ClusterState, cut: Cut) -> ClusterState:
     """Remove a node that was fenced while it was a member, by an operator or because of its kernel locks."""
     reason, how = ReasonCode.OWNER_FENCED_MANUALLY(), "external"
     is_automatic = cut.because and cut.because.code in {ReasonCode.STALE_DLM_LOCKS, ReasonCode.TEXT}
-    if is_automatic and state.protocol >= protocol_versions.LOCK_FENCING_SINCE:
+    if is_automatic:
         reason, how = ReasonCode.OWNER_FENCED(), "agent"
     return remove_departed_node(state, cut.nodeid, reason, how=how, by=cut.by, text=cut.text, runs=cut.runs)
 
@@ -408,10 +373,7 @@ def remove_departed_node(
     domain = fencing.drop_attempts_run_by(domain, nodeid)
     state = replace(state, services=tuple(forget_departed_node(s, nodeid) for s in state.services))
     services = tuple(transitions.mark_gone_from_node(s, nodeid, reason, state.wall_s) for s in state.services)
-    if state.protocol >= protocol_versions.EXCLUSION_SINCE:
-        services = tuple(
-            map(transitions.update_state_dependent_fields, state.services, services, strict=False)
-        )
+    services = tuple(map(transitions.update_state_dependent_fields, state.services, services, strict=False))
     state = reset_transient_attributes(state, nodeid)
     state = replace(_remove_member(state, nodeid), fence=domain, services=services)
     if how != "left" or not state.members:  # otherwise the coordinator proposes it: the node may be rejoining
@@ -451,8 +413,6 @@ def reevaluate_placement(state: ClusterState) -> ClusterState:
 
 def _continue_with_same_nodes(state: ClusterState) -> ClusterState:
     """Handle a new view or inventory that is no membership change. Failed starts keep their retry times."""
-    if state.protocol < protocol_versions.STORED_RECORDS_SINCE:
-        return _retry_failed_starts(state)
     return replace(state, services=tuple(map(_forget_probe, state.services)))
 
 
@@ -482,11 +442,9 @@ def _forget_probe(record: ServiceRecord) -> ServiceRecord:
 
 def apply_link_or_mount_change(state: ClusterState, member: Member, fingerprint: str) -> ClusterState:
     """Record the fingerprint of a node's links and mounts. If it has changed, retry failed starts and failed fencing."""
-    if state.protocol < protocol_versions.HEALTH_SINCE:
-        return state
     state = replace_member(state, replace(member, links_and_mounts=fingerprint))
     # The first report counts too, because a link may have been down since before the daemon started.
-    if member.links_and_mounts != fingerprint and state.protocol >= protocol_versions.LINK_FAILOVER_SINCE:
+    if member.links_and_mounts != fingerprint:
         state = replace(state, services=tuple(allow_check_failover(s, member.nodeid) for s in state.services))
         state = _retry_floating_services(state)
     if member.links_and_mounts in {"", fingerprint}:
@@ -538,9 +496,8 @@ def _remove_member(state: ClusterState, nodeid: NodeId) -> ClusterState:
 
 def merge_inventory(state: ClusterState, sender: NodeId, inventory: Inventory) -> tuple[ServiceRecord, ...]:
     """Return the records of all services after a node has reported what it runs."""
-    is_current = state.protocol >= protocol_versions.EXCLUSION_SINCE
     running, broken = frozenset(inventory.running), frozenset(inventory.broken)
-    pending = frozenset(inventory.pending if is_current else ())
+    pending = frozenset(inventory.pending)
     records, not_running = [], ReasonCode.NOT_RUNNING_AT_JOIN()
     for record in state.services:
         if not record.is_allowed_on(sender) and record.name not in broken:
@@ -554,18 +511,13 @@ def merge_inventory(state: ClusterState, sender: NodeId, inventory: Inventory) -
             merged = _mark_service_stop_failed(record, sender, state.wall_s)
         else:
             merged = transitions.apply_not_running_report(record, sender, not_running, state.wall_s)
-        if (
-            is_current
-            and merged.owner == sender
-            and not merged.running_definition
-            and record.name in inventory.outdated
-        ):
+        if merged.owner == sender and not merged.running_definition and record.name in inventory.outdated:
             # The change was activated in a cluster state that has been lost.
             merged = replace(merged, change_interrupts=True)
         if merged.has_left_last_owner and merged.last_owner == sender and record.name not in pending:
             merged = replace(merged, has_left_last_owner=sender not in merged.may_run_on)
-        records.append(transitions.update_state_dependent_fields(record, merged) if is_current else merged)
-    return _merge_found_resources(state, records, sender, inventory) if is_current else tuple(records)
+        records.append(transitions.update_state_dependent_fields(record, merged))
+    return _merge_found_resources(state, records, sender, inventory)
 
 
 def _merge_found_resources(
@@ -573,10 +525,9 @@ def _merge_found_resources(
 ) -> tuple[ServiceRecord, ...]:
     """Add the unconfigured services that a joining node runs, and the handovers of the resources that it has found."""
     running, pending = frozenset(inventory.running), frozenset(inventory.pending)
-    found = set(inventory.resources)
-    if state.protocol >= protocol_versions.STORED_RECORDS_SINCE:
-        found |= running  # a primary role has no resources of its own, so only its copy can wait for one
-        records = [replace(r, added_in=0) if is_primary(r.name) else r for r in records]
+    # A primary role has no resources of its own, so only its copy can wait for one.
+    found = running.union(inventory.resources)
+    records = [replace(r, added_in=0) if is_primary(r.name) else r for r in records]
     if not found:
         return tuple(records)
     records += (
@@ -585,17 +536,15 @@ def _merge_found_resources(
         if state.service(name) is None and not is_guest(name)
     )
     records.sort(key=lambda record: record.name)
-    if state.protocol >= protocol_versions.STORED_RECORDS_SINCE:
-        records = restore_removal_versions(state, records, inventory.resources)
+    records = restore_removal_versions(state, records, inventory.resources)
     return mark_joining_node_handovers(
         records, inventory.resources, resolve_instance_definitions(state.config), sender
     )
 
 
-def has_failed_stops(state: ClusterState, inventory: Inventory) -> bool:
+def has_failed_stops(inventory: Inventory) -> bool:
     """Return True if the node reports a service that it could not stop."""
-    pending = inventory.pending if state.protocol >= protocol_versions.EXCLUSION_SINCE else ()
-    return not frozenset(pending).issuperset(inventory.broken)
+    return not frozenset(inventory.pending).issuperset(inventory.broken)
 
 
 def _build_orphan_service_record(

@@ -20,7 +20,6 @@ from enum import Enum, auto
 from standfast.cluster.state import ClusterState, Member, MemberStatus
 from standfast.ids import NodeId
 from standfast.services.state.record import ServiceRecord
-from standfast.wire.protocol_versions import EVACUATION_SINCE
 
 
 class StopPhase(Enum):
@@ -29,7 +28,7 @@ class StopPhase(Enum):
     NONE = auto()
     PREPARING = auto()  # the members write the configuration for their next start; services run as usual
     STOPPING_SERVICES = auto()  # the members stay, so the stop can wait for a fencing or be cancelled
-    LEAVING = auto()  # the members leave; under earlier protocols, their services stop only now
+    LEAVING = auto()  # the members leave
 
 
 def is_managed(state: ClusterState, record: ServiceRecord) -> bool:
@@ -99,7 +98,7 @@ def is_staying(member: Member) -> bool:
 def is_being_evacuated(state: ClusterState, nodeid: NodeId) -> bool:
     """Return True if a node's services are to move because of a standby, a leave or a stopped manager."""
     member = state.member(nodeid)
-    if member is not None and member.manager_stopped and state.protocol >= EVACUATION_SINCE:
+    if member is not None and member.manager_stopped:
         return True
     return is_leaving(state, nodeid) or is_in_standby(state, nodeid)
 

@@ -26,7 +26,7 @@ from standfast.cluster.locks.facts import LockUseReported
 from standfast.cluster.maintenance.survey_work import reconcile_survey
 from standfast.cluster.member_reports import reconcile_member_record
 from standfast.cluster.membership import may_still_run_services
-from standfast.cluster.modes import is_cluster_stopping, list_leaving_nodes
+from standfast.cluster.modes import is_cluster_stopping
 from standfast.cluster.node_work import NodeWork, has_no_active_services
 from standfast.cluster.participant_effects import (
     PersistEpoch,
@@ -68,10 +68,9 @@ from standfast.services.state.proposal import (
     CleanupFailed,
     FailureReport,
     FoundRunning,
-    PartiallyStopped,
     ServiceFact,
 )
-from standfast.services.state.record import ServiceRecord, ServiceState, get_migration_target
+from standfast.services.state.record import ServiceRecord, get_migration_target
 from standfast.services.work.reconcile import (
     Phase,
     ServiceWork,
@@ -86,13 +85,6 @@ from standfast.services.work.tasks import (
     ProbeService,
     ServiceTask,
     StopService,
-)
-from standfast.wire.protocol_versions import (
-    CANCELLABLE_STOP_SINCE,
-    EXCLUSION_SINCE,
-    FULL_STOP_SINCE,
-    LOCKS_SINCE,
-    PART_RECOVERY_SINCE,
 )
 from standfast.wire.reasons import ReasonCode
 
@@ -141,7 +133,7 @@ def reconcile(
     if member is None or member.incarnation != me.incarnation:
         return _NOTHING
     requests = _list_unrecorded_requests(state, own_work) if own_work.asked else ()
-    if own_work.uses_locks != member.uses_locks and min(state.protocol, allowed.view_protocol) >= LOCKS_SINCE:
+    if own_work.uses_locks != member.uses_locks:
         # This precedes a leave request, after which a lost node is fenced only if it may run something.
         requests = (
             Observation(incarnation=me.incarnation, fact=LockUseReported(own_work.uses_locks)),
@@ -282,21 +274,11 @@ def _may_leave_without_waiting(state: ClusterState | None, me: Identity, allowed
 
 def _has_ordered_stops_pending(state: ClusterState) -> bool:
     """Return True while a full stop needs quorum, without which services stop regardless of remote dependents."""
-    if state.protocol < FULL_STOP_SINCE or state.maintenance is not None:
+    if state.maintenance is not None:
         return False
-    if state.protocol >= CANCELLABLE_STOP_SINCE:
-        # The exports of shared storage stop last, and may need a repair.
-        online = [m for m in state.members if m.status is MemberStatus.ONLINE]
-        return any(not m.leaving or may_still_run_services(state, m.nodeid) for m in online)
-    needed = get_dependency_graph(state).dependents
-    leaving = list_leaving_nodes(state)
-    return any(
-        (record.name in needed or record.pinned_to)  # the copies of a clone may await notifications
-        and record.owner in leaving
-        and not record.frozen
-        and record.state is not ServiceState.FAILED
-        for record in state.services
-    )
+    # The exports of shared storage stop last, and may need a repair.
+    online = [m for m in state.members if m.status is MemberStatus.ONLINE]
+    return any(not m.leaving or may_still_run_services(state, m.nodeid) for m in online)
 
 
 def _reconcile_joining(
@@ -310,14 +292,14 @@ def _reconcile_joining(
 
     The inventory must name every service that may run here; an uncertain one counts as broken. The cluster may
     start an omitted service a second time. A node that fences itself must be armed first. A slow probe or stop is
-    reported as pending if the protocol allows, so that it delays no other service, but a victim must first finish
+    reported as pending, so that it delays no other service, but a victim must first finish
     with the resources that it has found.
     """
     if not own_work.inventory_taken:
         return ReconcileResult(tasks=() if own_work.inventory_asked else (TakeInventory(),), entries=requests)
     pending = [w for w in own_work.services if w.phase in (Phase.STOPPING, Phase.SEEKING)]
     is_victim = state.fence.victim(me.nodeid) is not None  # it stays one until its old resources are stopped
-    if any(state.protocol < EXCLUSION_SINCE or not w.slow or (is_victim and w.found) for w in pending):
+    if any(not w.slow or (is_victim and w.found) for w in pending):
         return ReconcileResult(entries=requests)
     # Services may have been added since the inventory began.
     if state.maintenance is None and (unknown := _stop_unprobed_services_batch(services)):
@@ -351,7 +333,7 @@ def _reconcile_online(
 ) -> ReconcileResult:
     """Return the work of an online member: the part of each feature, in an order that must not change.
 
-    Tasks start, and reports enter the log, in this order; recordings and earlier releases rely on it. Services come
+    Tasks start, and reports enter the log, in this order; recordings and the previous release rely on it. Services come
     first, so that no other work delays a failover. The leave comes last, because it requires that no part has a task.
     """
     waiting = _reconcile_local_services(step, services)
@@ -402,7 +384,7 @@ def _reconcile_leave(step: Reconciliation, me: Identity, services: ServiceCompar
     state, member, own_work = step.state, step.member, step.own_work
     # The node cannot report that it is vacant until it has checked every new service.
     is_done = not step.tasks and not services.unseen and not _has_incoming_migration(state, me)
-    is_done = is_done and (state.staging is None or state.protocol < EXCLUSION_SINCE)  # it may add a service
+    is_done = is_done and state.staging is None  # it may add a service
     if not is_done or any(may_run_locally(w) for w in own_work.services):
         return False
     if any(me.nodeid in record.may_run_on for record in state.services):
@@ -442,7 +424,7 @@ def _reconcile_services(
             # A migration may also begin from a node that leaves.
             wanted = reconcile_service(record, work, me, may_start=True, must_stop="")
         elif is_allowed and record is not None and record.is_held_only_by(me):
-            wanted = _reconcile_own_service(record, work, member, handovers, protocol)
+            wanted = _reconcile_own_service(record, work, member, handovers)
         else:
             wanted = reconcile_service(record, work, me, may_start=False, must_stop="")
         if work.is_retry_due and allowed.may_act and (wanted is None or isinstance(wanted, CleanupFailed)):
@@ -458,10 +440,8 @@ def _reconcile_services(
             step = replace(step, unstored_view=state.begun_view)
         if isinstance(step, ServiceTask):
             due.append(step)
-        elif step is not None and _get_report_min_protocol(step) <= protocol:
-            facts.append(
-                attach_agent_failure(step, work, protocol) if isinstance(step, FailureReport) else step
-            )
+        elif step is not None and get_min_protocol_for_type(step) <= protocol:
+            facts.append(attach_agent_failure(step, work) if isinstance(step, FailureReport) else step)
     if len(due) > 1:
         configured = index_instances(state.config)
         due.sort(key=lambda task: get_placement_order(task.service, configured))
@@ -488,15 +468,6 @@ def _may_initialize(
     )
 
 
-def _get_report_min_protocol(fact: ServiceFact | BarrierFact) -> int:
-    """Return the first protocol version that understands the report."""
-    return (
-        PART_RECOVERY_SINCE
-        if isinstance(fact, PartiallyStopped) and not fact.text
-        else get_min_protocol_for_type(fact)
-    )
-
-
 def _stop_unprobed_services_batch(services: ServiceComparison) -> tuple[InitializeService, ...]:
     """Return tasks that stop, once, the next batch of services that have never been checked on this node."""
     if not services.unseen:
@@ -516,11 +487,11 @@ def _has_report_backlog(unsettled: Collection[tuple[ServiceRecord | None, Servic
 
 
 def _reconcile_own_service(
-    record: ServiceRecord, work: ServiceWork, member: Member, handovers: Handovers, protocol: int
+    record: ServiceRecord, work: ServiceWork, member: Member, handovers: Handovers
 ) -> ServiceTask | ServiceFact | None:
     """Return the step for a service that only this node holds. While it awaits a resource, it releases its old ones."""
     must_wait, release = handovers.must_wait(record), None
-    if protocol >= EXCLUSION_SINCE and (must_wait or work.trimmed_for):
+    if must_wait or work.trimmed_for:
         release = release_removed_resources(record, work, must_stop=handovers.must_release_first(record))
     may_start = not must_wait and not member.leaving
     return release or reconcile_service(record, work, member.nodeid, may_start=may_start, must_stop="")

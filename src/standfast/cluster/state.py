@@ -30,14 +30,12 @@ from standfast.wire.control.maintenance import Maintenance, MaintenanceAction
 from standfast.wire.control.rollout import Rollout
 from standfast.wire.endpoints import EndpointResults
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import SHA256_SINCE
 from standfast.wire.readiness import ServiceResult
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 from standfast.wire.resource_state import ResourceState
 from standfast.wire.storage import StorageItem
 
 PROTOCOL_VERSION = 8  # the highest version of the log's records that this program speaks
-PROTOCOL_VERSION_MIN = 1
 GRACE_MS = 10_000  # how long a reachable node may be without its daemon before it becomes a victim
 OUTCOMES_MAX = 128  # answered requests that are remembered
 
@@ -411,7 +409,7 @@ class ClusterState(Struct, frozen=True, kw_only=True):
     requests: tuple[OperatorRequest, ...] = ()
     outcomes: tuple[Outcome, ...] = ()
     staging: Staging | None = None
-    distribution: Distribution | None = field(default=None, name="rollout")  # as release 0.1.0 reads it
+    distribution: Distribution | None = field(default=None, name="rollout")
     halt: Halt | None = None
     estranged: tuple[tuple[NodeId, str], ...] = ()  # removed from the configuration while they were members
     locked: bool = False  # no service starts, except for a restart on the same node
@@ -474,13 +472,6 @@ def is_vacating(state: ClusterState, member: Member) -> bool:
     return member.leaving or (state.halt is not None and state.halt.keeps_members)
 
 
-def reset_protocol_2_fields(state: ClusterState) -> ClusterState:
-    """Clear the fields that are maintained only from protocol HEALTH_SINCE on, except those in member records."""
-    requests = tuple(replace(r, checked_by="") if isinstance(r, ConfigRequest) else r for r in state.requests)
-    fence = replace(state.fence, device_failures=())
-    return replace(state, requests=requests, fail_counts=(), rollout=None, fence=fence)
-
-
 def digest(state: ClusterState) -> str:
     """Return a short digest of the state. Equal states have equal digests on every node."""
     return _digest_value(state, state.protocol, size=16)
@@ -498,8 +489,7 @@ def compute_field_digests(state: ClusterState) -> tuple[str, ...]:
 
 
 def _digest_value(value: object, protocol: int, size: int) -> str:
-    data = encode_for_protocol(value, protocol)
-    return sha256(data).hexdigest()[: 2 * size] if protocol >= SHA256_SINCE else compute_checksum(data, size)
+    return sha256(encode_for_protocol(value, protocol)).hexdigest()[: 2 * size]
 
 
 def finish_request(

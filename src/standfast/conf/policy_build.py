@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator
 
-from standfast.conf.model import Arguments, Cluster
+from standfast.conf.model import Arguments
 from standfast.conf.policy_model import (
     Amounts,
     AttributeRule,
@@ -11,7 +11,6 @@ from standfast.conf.policy_model import (
     Comparison,
     Constraint,
     NodeCheck,
-    OnFail,
     OrderMode,
     Relation,
     Replication,
@@ -80,12 +79,6 @@ def _read_nodes(clone: Element, name: str) -> tuple[str, ...]:
     return tuple(sorted(set((clone.get(name) or "").replace(",", " ").split())))
 
 
-def uses_copy_purposes(config: Cluster) -> bool:
-    """Return True if a replicated clone has `nosync` or `noread`."""
-    settings = (service.clone.replication for service in config.rm.services if service.clone)
-    return any(setting and (setting.nosync or setting.noread) for setting in settings)
-
-
 def build_rules(element: Element) -> Iterator[Constraint | AttributeRule]:
     """Yield the rules that a child of a service states: one for each test, and none for a resource."""
     if element.name in {"require", "prefer"}:
@@ -140,20 +133,6 @@ def build_node_check(element: Element) -> NodeCheck:
         fall=fall,
         **{name: seconds for name, seconds in times.items() if seconds is not None},
     )
-
-
-def describe_policy_use(config: Cluster) -> str:
-    """Name the placement and node settings that a configuration uses and earlier releases overlook; "" if none."""
-    if any(
-        service.clone or service.rules or service.demand or service.on_fail is not OnFail.RECOVER
-        for service in config.rm.services
-    ):
-        return "clones, constraints or on_fail"
-    if config.rm.checks or any(node.attributes or node.capacity for node in config.nodes):
-        return "node attributes, capacity or health checks"
-    if any(node.address for node in config.nodes):
-        return "clusternode addresses"
-    return ""
 
 
 def _read_tests(element: Element) -> Iterator[tuple[Comparison, str]]:

@@ -29,8 +29,8 @@ class ServiceAttribute(Struct, frozen=True):
     `syntax` gives its validation, its stored spelling and its parser. `parse` replaces that parser; it converts the text
     to the value of `field`, or to None for the field's default.
 
-    `since` is the protocol version that added the attribute. While its field has another value than the default, the
-    cluster refuses nodes of earlier releases, which would ignore it.
+    `since` is the protocol version that added the attribute, or 0 if the previous release has it. While its field has
+    another value than the default, the cluster refuses nodes of that release, which would ignore it.
     """
 
     name: str
@@ -42,7 +42,7 @@ class ServiceAttribute(Struct, frozen=True):
     field: str = ""  # of `model.Service`; "" if only agents and views read the attribute
     reconfig: bool = True  # a change does not restart the service
     is_for_vm: bool = True  # the vm agent declares it too
-    since: int = 1
+    since: int = 0
     usage: str = ""  # how a message names such a value, if not by the attribute's name
 
 
@@ -106,7 +106,6 @@ SERVICE_ATTRIBUTES = (
         AttributeSchema(AttributeType.WORD, tuple(_FAILURE_RESPONSES)),
         parse=lambda text: _FAILURE_RESPONSES.get(text.strip(BLANKS).lower()),
         field="on_fail",
-        since=3,
     ),
     ServiceAttribute(
         "requires",
@@ -115,8 +114,6 @@ SERVICE_ATTRIBUTES = (
         parse=lambda text: text.strip(BLANKS).lower() != "quorum",
         field="requires_fencing",
         is_for_vm=False,
-        since=6,
-        usage="requires=quorum",
     ),
     ServiceAttribute(
         "depend", "Service that this service depends on", parse=parse_dependency, field="depend"
@@ -148,7 +145,6 @@ SERVICE_ATTRIBUTES = (
         "How long a node must have been a member before the service moves back to it",
         DURATION,
         field="failback_delay_s",
-        since=5,
     ),
     ServiceAttribute(
         "priority",
@@ -159,13 +155,11 @@ SERVICE_ATTRIBUTES = (
         field="priority",
         is_for_vm=False,
     ),
-    ServiceAttribute("description", "What the service is for; every user can read it in the status", since=5),
+    ServiceAttribute("description", "What the service is for; every user can read it in the status"),
 )
 
-LATER_ATTRIBUTES = tuple(
-    attribute for attribute in SERVICE_ATTRIBUTES if attribute.field and attribute.since > 1
-)
-"""The attributes whose fields the first release lacks."""
+LATER_ATTRIBUTES = tuple(attribute for attribute in SERVICE_ATTRIBUTES if attribute.field and attribute.since)
+"""The attributes whose fields the previous release lacks."""
 
 _FIELD_DEFAULTS = {field.name: field.default for field in structs.fields(Service)}
 

@@ -37,7 +37,6 @@ from standfast.wire.control.monitoring import Link
 from standfast.wire.control.protocol import NodeState, NodeStatus, Status
 from standfast.wire.health import Acknowledgement, Check, Place, Problem, ProblemKind, Severity
 from standfast.wire.ledger import WOKE, LedgerLine
-from standfast.wire.protocol_versions import ALERT_FAILOVER_SINCE
 
 EVENTS_BACK_MS = 3600 * 1000  # older events are not reported
 EVENTS_MAX = 200  # only the newest fencings and outages are reported
@@ -90,20 +89,12 @@ class _ProblemSource(Struct, frozen=True):
 
 
 def list_senders(status: Status) -> list[str]:
-    """Return the active members that can report the cluster's problems. The first one does.
-
-    An earlier release sends if and only if it is the oldest member, and cannot send while its disk hangs.
-    """
+    """Return the active members that can report the cluster's problems. The first one does."""
     members = sorted(
         (node for node in status.nodes if node.manager and not node.victim),
         key=lambda node: (node.membership.incarnation, node.membership.joined_s, node.nodeid),
     )
     unable = _find_warned_nodes(status, Check.ALERT_SERVICE)
-    if status.protocol < ALERT_FAILOVER_SINCE:
-        release = next((node.release for node in status.nodes if node.local), "")
-        stalled = _find_warned_nodes(status, Check.DISK_SLOW, Check.DISK_FAILURE)
-        earlier = (node for node in members if node.release != release)
-        unable.update(node.name for node in earlier if node is not members[0] or node.name in stalled)
     able = [node.name for node in members if node.name not in unable]
     without_log = _find_warned_nodes(status, Check.DISK_FAILURE)  # these see problems, but no new events
     unconfigured = {node.name for node in members if not node.has_alert_service}

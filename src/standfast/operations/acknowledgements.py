@@ -12,7 +12,6 @@ from standfast.wire.acknowledgements import (
 )
 from standfast.wire.control.protocol import GetStatus, Status
 from standfast.wire.health import Acknowledgement, Problem
-from standfast.wire.protocol_versions import ACKNOWLEDGEMENTS_SINCE
 
 
 class AcknowledgementPlan(Struct, frozen=True, kw_only=True):
@@ -63,11 +62,6 @@ class ChangeAcknowledgement(Struct, frozen=True, kw_only=True):
             )
 
     def _find_problem(self, status: Status) -> Problem:
-        if status.protocol < ACKNOWLEDGEMENTS_SINCE:
-            raise StandfastError(
-                "a node with an earlier release would ignore acknowledgements; upgrade it, see: standfast cluster version",
-                code="request-failed",
-            )
         for problem in status.problems or ():
             if problem.key == self.problem:
                 return problem

@@ -14,10 +14,9 @@ from standfast.ledger.report import build_report
 from standfast.operations.ledger_files import read_gap_file
 from standfast.operations.ledger_summary_cache import WAIT_S_MAX, LedgerSummaryCache
 from standfast.wire.control.protocol import Status
-from standfast.wire.health import Problem, ProblemKind, RemedyOperation
+from standfast.wire.health import Problem, ProblemKind
 from standfast.wire.ledger import DAY_MS, LedgerLine
 from standfast.wire.paths import paths_under
-from standfast.wire.protocol_versions import PROBATION_SINCE
 
 BACK_MS = 7 * DAY_MS  # an older change is not named
 _OUTAGES = (ProblemKind.SERVICE_STOPPED, ProblemKind.SERVICE_RECOVERING, ProblemKind.SERVICE_FAILED)
@@ -61,24 +60,13 @@ def is_service_fault(problem: Problem) -> bool:
     return problem.kind in _KINDS and not problem.planned and bool(problem.subjects)
 
 
-def _is_retried(problem: Problem) -> bool:
-    """Return True for an outage in which the cluster keeps trying to start the service."""
-    if problem.kind == ProblemKind.SERVICE_STOPPED:
-        return problem.remedy is not None and problem.remedy.operation == RemedyOperation.CLEANUP
-    return problem.kind == ProblemKind.SERVICE_RECOVERING
-
-
 def _add_details(problem: Problem, incidents: Sequence[Incident], status: Status) -> Problem:
-    """Return a problem with its incident's details. Without one, omit an earlier release's time of the last retry."""
+    """Return a problem with its incident's details."""
     service = problem.subjects[0]
     if problem.kind in _OUTAGES:
         found = find_open_outage(incidents, service)
         if found is None or found[1].is_planned:
-            return (
-                replace(problem, since_s=0)
-                if status.protocol < PROBATION_SINCE and _is_retried(problem)
-                else problem
-            )
+            return problem
         change, outage = found[0].change, found[1]
         requested_ms = sum(share.ms for share in outage.shares[:1] if share.is_planned)
         problem = replace(problem, since_s=(outage.from_ms + requested_ms) // 1000)

@@ -19,8 +19,7 @@ from standfast.cluster.state import PROTOCOL_VERSION, ClusterState, ConfigReques
 from standfast.ids import NodeId
 from standfast.replay import step_text
 from standfast.replay.step_text import TimelineLine
-
-PROTOCOL_VERSION_MIN = PROTOCOL_VERSION - 1
+from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
 
 
 class ListedStep(Struct, frozen=True):

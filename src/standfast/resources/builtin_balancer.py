@@ -5,7 +5,6 @@ from ipaddress import ip_address
 
 from msgspec.structs import replace
 
-from standfast.conf.model import ResourceManager, walk_resources
 from standfast.conf.syntax.values import read_flag
 from standfast.resources.agent import Parameter
 from standfast.resources.declaration import (
@@ -186,15 +185,3 @@ LVS_SYNC = AgentDeclaration(
     program=_IPVSADM,
     is_overridable=True,
 )
-
-
-def find_protocol_5_setting(rm: ResourceManager) -> str:
-    """Return a configured parameter of `lvs` that earlier releases would ignore, or "" if there is none."""
-    names = {parameter.name for parameter in _SINCE_PROTOCOL_5}
-    elements = walk_resources(
-        (*rm.resources, *rm.resource_defaults, *(service.element for service in rm.services))
-    )
-    used = (
-        name for element in elements if element.type.lower() == LVS.type for name, _ in element.attributes
-    )
-    return next((name for name in used if name in names), "")

@@ -1,6 +1,6 @@
-"""Encodes reasons as strings: as codes from protocol 3 on, and as the released English strings before. Pure.
+"""Encodes a reason as a string of its code and arguments, and decodes that or one of the legacy sentences. Pure.
 
-Both forms are JSON strings, so an older node can decode (and then ignore) an entry that was in flight when it arrived.
+The sentences are in the files of the earliest releases. The previous release also sends them while a node joins.
 """
 
 import re
@@ -29,7 +29,7 @@ def decode_reason(text: str, depth: int = 0) -> Reason:
     if not text.startswith(_SEPARATOR):
         return parse_legacy_text(text)
     _, name, *values = (part.replace(_ESCAPED_MARK, _MARK) for part in text.split(_SEPARATOR))
-    keys = sorted(set(_split_template(name)[1::2])) if name in LEGACY_TEXTS else None
+    keys = _list_argument_names(ReasonCode[name]) if name in ReasonCode.__members__ else None
     if keys is None or len(keys) != len(values) or depth > _DEPTH_MAX:
         return ReasonCode.TEXT(text=text)
     pairs = zip(keys, values, strict=True)
@@ -47,14 +47,14 @@ def decode_reason_hook(kind: type, value: object) -> Reason:
 
 @lru_cache(_CACHE_SIZE)
 def to_legacy_text(reason: Reason) -> str:
-    """Return the string that stands for a reason in protocols 1 and 2."""
+    """Return the legacy sentence for a reason, or the display text of a code that has none."""
     arguments = {k: to_legacy_text(v) if isinstance(v, Reason) else v for k, v in reason.arguments.items()}
-    return LEGACY_TEXTS[reason.code.name].format_map(arguments)
+    return LEGACY_TEXTS.get(reason.code.name, reason.code.value).format_map(arguments)
 
 
 @lru_cache(_CACHE_SIZE)
 def parse_legacy_text(text: str, depth: int = 0) -> Reason:
-    """Return the reason for a string of protocol 1 or 2. `to_legacy_text` restores any string exactly."""
+    """Return the reason for a legacy sentence. `to_legacy_text` restores any string exactly."""
     for name in LEGACY_TEXTS if depth <= _DEPTH_MAX else ():
         # The substring test avoids compiling patterns that cannot match.
         is_candidate = all(literal in text for literal in _split_template(name)[::2])
@@ -64,6 +64,11 @@ def parse_legacy_text(text: str, depth: int = 0) -> Reason:
                 **{k: parse_legacy_text(v, depth + 1) if k in NESTED_ARGUMENTS else v for k, v in pairs}
             )
     return ReasonCode.TEXT(text=text)
+
+
+@cache
+def _list_argument_names(code: ReasonCode) -> list[str]:
+    return sorted(set(re.findall(r"\{(\w+)\}", code.value)))
 
 
 @cache

@@ -1,6 +1,6 @@
 """Reason codes: why the cluster made a decision or changed its state, and the text that people read for each.
 
-Only a code's name and its arguments are replicated, so the texts here can be reworded freely. Pure.
+Only a code's name and its arguments are replicated, so a text can be reworded if it keeps its placeholders. Pure.
 See docs/dev/decisions/reason-codes.md.
 """
 
@@ -15,7 +15,7 @@ NESTED_ARGUMENTS = frozenset({"reason", "cause"})  # these arguments are reasons
 class Reason:
     """An immutable reason code with its arguments. `str()` renders it for display.
 
-    It is not a Struct because its encoding depends on the protocol version (reason_encoding.py).
+    It is not a Struct because it is encoded as one string (reason_encoding.py).
     """
 
     __slots__ = ("_key", "arguments", "code")

@@ -1,7 +1,6 @@
 """Tells an operation that waits for a secondary whether that copy makes progress."""
 
 from standfast.wire.control.replicas import CopyStatus, ReplicaStatus
-from standfast.wire.protocol_versions import REPLICA_CONDITIONS_SINCE
 from standfast.wire.replica_agent import ConditionKind, ReplicaReport
 
 _STALLS = (ConditionKind.NOT_STREAMING, ConditionKind.LAGGING)
@@ -21,9 +20,9 @@ def list_lagging_secondaries(clone: ReplicaStatus) -> list[CopyStatus]:
     return [copy for copy in others if not copy.is_ready_follower] if clone.primary else []
 
 
-def measure_progress(copy: CopyStatus, protocol: int) -> object:
+def measure_progress(copy: CopyStatus) -> object:
     """Return a value that changes while a secondary catches up, or None if it has stalled or that cannot be known."""
     report = copy.report
-    if report is None or protocol < REPLICA_CONDITIONS_SINCE or describe_stall(report):
+    if report is None or describe_stall(report):
         return None
     return report.state, report.progress, report.position, report.replay_lag

@@ -29,7 +29,6 @@ from standfast.devtools.simulation import chronicle as steps
 from standfast.resources.special_attributes import INDEPENDENT
 from standfast.services.state.probation import PROBATION_MS_MAX
 from standfast.wire.health import Place, Problem, ProblemKind, Severity
-from standfast.wire.protocol_versions import DISABLE_REASON_SINCE
 
 OTHER = "service:other"
 PAUSE, RESUME = event(steps.MachineSuspended, 1), event(steps.MachineResumed, 1)
@@ -221,8 +220,8 @@ def copy_restarted_by_name(action):
     return run_two_copies().then(action).stop(COPY1, 1, "restart").stop(COPY2, 2, "restart")
 
 
-def run_leader(*rules, protocol=3, **settings):
-    return History(define(WEB), define(APP, *rules, **settings), protocol=protocol).start(WEB, 1)
+def run_leader(*rules, **settings):
+    return History(define(WEB), define(APP, *rules, **settings)).start(WEB, 1)
 
 
 @exemption("R1 R4", inside=[300], outside=[301])
@@ -261,12 +260,6 @@ FREEZE = request("freeze", APP)
 def frozen_follower(action):
     history = run_leader(colocate(service=WEB), after(service=WEB)).start(APP, 1)
     return history.then(action).stop(WEB, 1, "relocate").start(WEB, 2)
-
-
-@exemption("R4 R5", inside=[2], outside=[3])
-def release_without_a_stop_order(protocol):
-    history = run_leader(depend=WEB, protocol=protocol).start(APP, 1).stop(WEB, 1, "stop")
-    return history.stop(APP, 1).wait(1_000).start(APP, 2)
 
 
 @exemption("R4", inside=[NOTHING], outside=[lambda history: history.assign(APP, 1)])
@@ -488,20 +481,6 @@ def quorum_with_other_votes(case):
 @exemption("A1", inside=[REPLICATED], outside=[None])
 def replication_problem(replication):
     return History(define_db(replication=replication)).then(show(ProblemKind.REPLICATION, DB))
-
-
-@exemption(
-    "A1",
-    inside=[(DISABLE_REASON_SINCE - 1, crash(WEB))],
-    outside=[(DISABLE_REASON_SINCE, crash(WEB)), (DISABLE_REASON_SINCE - 1, NOTHING)],
-)
-def failure_shown_as_planned(case):
-    protocol, action = case
-    return (
-        History(protocol=protocol)
-        .start(WEB, 1)
-        .then(action, show(ProblemKind.SERVICE_DISABLED, WEB, planned=True))
-    )
 
 
 @exemption(

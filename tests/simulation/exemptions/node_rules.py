@@ -243,10 +243,10 @@ def version_of_a_file_placed_by_hand(version):
     )
 
 
-def start_cold(earlier=NOTHING, later=NOTHING, protocol=2):
+def start_cold(earlier=NOTHING, later=NOTHING):
     """Return a cold start after which node 1 keeps an older version than node 3 has."""
     history = History().then(earlier, *(event(steps.PowerOff, nodeid) for nodeid in (1, 2, 3)))
-    history.add(steps.BootConfigFetched, 3, version=4).join(1).join(3, protocol).then(later)
+    history.add(steps.BootConfigFetched, 3, version=4).join(1).join(3).then(later)
     return history.add(steps.ConfigActivatedOnNode, 1, version=1, content=1).end()
 
 
@@ -257,11 +257,6 @@ def start_cold(earlier=NOTHING, later=NOTHING, protocol=2):
 )
 def update_after_a_cold_start(actions):
     return start_cold(**actions)
-
-
-@exemption("C1", inside=[1], outside=[2])
-def release_that_offers_no_file(protocol):
-    return start_cold(protocol=protocol)
 
 
 @exemption(

@@ -31,7 +31,6 @@ from standfast.resources.agent_call import AgentOperation
 from standfast.services.state.record import Flag, ServiceRecord, ServiceState
 from standfast.wire.ledger import WOKE, LedgerLine
 from standfast.wire.operations import Code, Operation
-from standfast.wire.protocol_versions import UNIT_PLACEMENT_SINCE
 from standfast.wire.reasons import NO_REASON, ReasonCode
 from standfast.wire.replica_agent import ReplicaOrder
 
@@ -240,10 +239,10 @@ def related_to_a_blocked_service(case):
     return check_placement(build_state([define(WEB), define(APP, rule)], [leader, ServiceRecord(name=APP)]))
 
 
-def check_leader_move(protocol=UNIT_PLACEMENT_SINCE, is_unproven=False, **settings):
+def check_leader_move(is_unproven=False, **settings):
     """Judge a follower that cannot start beside its leader on node 1, nor on node 3."""
     follower = ServiceRecord(name=APP, failed_on=(1,), is_unproven=is_unproven)
-    state = build_state([define(WEB), define(APP, FOLLOWS)], [started(WEB, 1), follower], protocol=protocol)
+    state = build_state([define(WEB), define(APP, FOLLOWS)], [started(WEB, 1), follower])
     return check_placement(state, defective=on_nodes(APP, 1, 3), **settings)
 
 
@@ -253,7 +252,6 @@ def check_leader_move(protocol=UNIT_PLACEMENT_SINCE, is_unproven=False, **settin
         {"failed": on_nodes(WEB, 2)},
         {"is_unproven": True},
         {"chosen": on_nodes(WEB, 1)},
-        {"protocol": UNIT_PLACEMENT_SINCE - 1},
     ],
     outside=[{"failed": on_nodes(WEB, 3)}, {"chosen": on_nodes(WEB, 1), "failed": on_nodes(APP, 1)}],
 )
@@ -276,7 +274,7 @@ def answer_that_promises_nothing(case):
     text, has_store = case
     with run_cluster() as world:
         machine = world.machines[1]
-        if not has_store:  # as beside a release of protocol 1 or 2
+        if not has_store:
             node = machine.daemon.participant
             session = replace(node.session, state=replace(node.session.state, store=()))
             machine.daemon.participant = replace(node, session=session)

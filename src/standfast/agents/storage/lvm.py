@@ -26,7 +26,6 @@ from standfast.agents.contract import (
     OperationError,
     build_agent_entry_point,
     fail_precautionary_stop,
-    is_parameter_true,
     is_precautionary_stop,
     log_line,
     parameter,
@@ -53,7 +52,6 @@ from standfast.this_machine.volume_groups import (
 )
 from standfast.wire.control.objections import CALL_S_MAX
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
-from standfast.wire.protocol_versions import GROUP_RELEASE_SINCE
 from standfast.wire.storage_inspection import InspectStorage, StorageFacts
 
 TAG = "standfast-owner-"  # followed by the owner's name in cluster.conf
@@ -364,8 +362,6 @@ def _deactivate_without_disks(env: Mapping[str, str], group: VolumeGroup, volume
     """
     if is_precautionary_stop(env):
         return False
-    if is_parameter_true(env, "self_fence") and read_members(env).protocol < GROUP_RELEASE_SINCE:
-        return False  # an earlier release takes over the tag only from a fenced node
     is_locked = f"lvm_{group.name}" in list_kernel_lockspaces()
     previous: list[str] = []
     while (names := list_mappings(group.name, "" if is_locked else volume)) and names != previous:

@@ -9,6 +9,7 @@ from standfast.linux.waiting import wait_until
 from standfast.operations import daemon_client
 from standfast.wire.control.daemon import DaemonReport, GetDaemon, RestartDaemon
 from standfast.wire.control.protocol import Acknowledged, Answer, Failure, GetStatus, Status
+from standfast.wire.protocol_versions import CLUSTER_TOO_OLD, PROTOCOL_VERSION_MIN
 
 ANSWER_S_MAX = 10.0  # longest wait for one answer
 WAIT_S_MAX = 60.0  # longest wait for the services' agents, and then for the new daemon
@@ -28,6 +29,9 @@ def main(args: Invocation, ask: daemon_client.DaemonRequestSender | None = None)
     """Restart the daemon and wait until it is an active member again."""
     ask = ask or daemon_client.make_daemon_client(args.environ)
     try:
+        if _is_cluster_too_old(ask):
+            args.print_error(f"the daemon was not restarted: {CLUSTER_TOO_OLD}")
+            return 1
         before = _fetch_incarnation(ask)
         refusal = _request_restart_when_idle(ask, args.out)
         if refusal:
@@ -45,6 +49,15 @@ def main(args: Invocation, ask: daemon_client.DaemonRequestSender | None = None)
     kept = sum(service.owner == here for service in status.services or ())
     args.out.write(f"the daemon on {here} has restarted; services here: {kept}\n")
     return 0
+
+
+def _is_cluster_too_old(ask: daemon_client.DaemonRequestSender) -> bool:
+    """Return True if the cluster would refuse the installed release, and leave this node's services without a daemon."""
+    status = ask(GetStatus(), timeout_s=ANSWER_S_MAX)
+    if not isinstance(status, Status):
+        return False
+    is_member = status.has_state or status.synced  # the earliest releases do not report their protocol
+    return is_member and status.protocol < PROTOCOL_VERSION_MIN
 
 
 def _request_restart_when_idle(ask: daemon_client.DaemonRequestSender, out: TextIO) -> str:

@@ -375,7 +375,7 @@ class NodeRolloutRunner:
             f"the copy of {service} on {copy.node} is catching up"
             for service, copies in awaited.items()
             for copy in copies
-            if (progress := measure_progress(copy, status.protocol)) is not None
+            if (progress := measure_progress(copy)) is not None
             and progress != self._progress.setdefault((service, copy.node), progress)
         ]
         if advancing and time.monotonic() - self._began_s > RENEWAL_RATIO * rollout.order.limit_s:

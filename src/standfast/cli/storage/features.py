@@ -21,7 +21,6 @@ from standfast.linux.block_device import Signature
 from standfast.linux.cluster_disks import raise_node_problems
 from standfast.operations.daemon_client import make_daemon_client
 from standfast.this_machine.lockspaces import list_shared_groups
-from standfast.wire.protocol_versions import STORAGE_SINCE
 from standfast.wire.storage_inspection import InspectStorage, StorageFacts
 
 
@@ -61,10 +60,7 @@ def enable(args: Invocation) -> int:
         document = storage_edits.change_section(
             document, "quorumd", {"label": args.label, "device": args.device}
         )
-    # If an earlier release activated the file, it has ignored the attribute.
-    is_enabled = (
-        feature in list_enabled_features(active.root) and cluster.status.protocol_min >= STORAGE_SINCE
-    )
+    is_enabled = feature in list_enabled_features(active.root)
     if is_enabled and document.text == active.text:
         args.print_line(f"{feature} is already enabled")
         return 0

@@ -6,10 +6,9 @@ A layer grows only after all nodes see the new size of the layer below it.
 from collections.abc import Iterator
 
 from standfast.cli.storage import growth_plan
-from standfast.cli.storage.running_cluster import DRY_RUN, RunningCluster, Step, StorageError, parse_path
+from standfast.cli.storage.running_cluster import DRY_RUN, RunningCluster, Step, parse_path
 from standfast.command_line.declaration import YES, Argument, Command, Invocation, Option
 from standfast.text import format_bytes
-from standfast.wire.protocol_versions import GROWTH_SINCE
 from standfast.wire.storage_inspection import GrowStorage, GrowthStep, StorageLayers
 
 
@@ -29,11 +28,6 @@ from standfast.wire.storage_inspection import GrowStorage, GrowthStep, StorageLa
 def grow(args: Invocation) -> int:
     """Plan and perform the growth."""
     cluster = RunningCluster(args)
-    if cluster.status.protocol < GROWTH_SINCE:
-        raise StorageError(
-            "growing storage requires all nodes to be upgraded; see: standfast cluster version",
-            code="storage-not-ready",
-        )
     cluster.require_all_nodes()
     args.print_line(f"Reading the size of {args.path} on {', '.join(cluster.disks.nodes)}")
     growth = _Growth(cluster, args.path, args.size or 0)

@@ -26,7 +26,6 @@ from standfast.wire.control.config import GetPlan
 from standfast.wire.control.config_plan import Plan
 from standfast.wire.control.protocol import GetStatus, Status
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
-from standfast.wire.protocol_versions import STORAGE_SINCE
 from standfast.wire.storage import Condition, StorageItem, StorageKind
 
 DRY_RUN = Option("-n, --dry-run", "Run the checks and show the plan, but change nothing")
@@ -89,11 +88,6 @@ class RunningCluster:
         if not status.quorate or not status.synced:
             raise StorageError(
                 "this node has no quorum or is still joining; see: standfast status", code="storage-not-ready"
-            )
-        if status.protocol < STORAGE_SINCE:
-            raise StorageError(
-                "shared storage requires all nodes to be upgraded; see: standfast cluster version",
-                code="storage-not-ready",
             )
         members = [node for node in status.nodes if node.online and node.manager and not node.estranged]
         self.disks = ClusterDisks(self._ask, (n.name for n in sorted(members, key=lambda n: not n.local)))

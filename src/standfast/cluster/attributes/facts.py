@@ -17,10 +17,8 @@ from standfast.cluster.store.store_replication import write_record
 from standfast.conf.syntax.attribute_syntax import NODE_BYTES_MAX, measure_attribute
 from standfast.ids import NodeId
 from standfast.wire.attributes import AttributeKind, NodeAttribute
-from standfast.wire.protocol_versions import CLONES_SINCE, PURGE_SINCE
 
 DURABLE_NAMES_MAX = 16384  # in the cluster, including the deleted ones that the store remembers
-LEGACY_DURABLE_NAMES_MAX = 8192  # before PURGE_SINCE
 
 _key = attrgetter("node", "name")
 
@@ -45,7 +43,7 @@ class AttributesWritten(Struct, frozen=True, tag=True):
 def apply_attribute_writes(state: ClusterState, fact: AttributesWritten, sender: Member) -> ClusterState:
     """Apply the writes that are new, and confirm them in the sender's member record."""
     writes = [write for write in fact.writes if write.number > sender.attribute_writes]
-    if state.protocol < CLONES_SINCE or not writes:
+    if not writes:
         return state
     for write in writes:
         if write.ends_damping:
@@ -80,8 +78,6 @@ def describe_exceeded_limit(state: ClusterState, new: NodeAttribute) -> str:
     if new.kind is AttributeKind.DURABLE:
         name = build_stored_record(new).name
         used = sum(r.kind == ATTRIBUTE and r.name != name for r in state.store)
-        if state.protocol < PURGE_SINCE and used >= LEGACY_DURABLE_NAMES_MAX:
-            return f"the cluster has used {LEGACY_DURABLE_NAMES_MAX} durable attribute names; reuse one"
         if used >= DURABLE_NAMES_MAX:
             return (
                 f"the cluster has used {DURABLE_NAMES_MAX} durable attribute names; "

@@ -9,9 +9,8 @@ from standfast.cluster.attributes.facts import AttributesWritten, AttributeWrite
 from standfast.cluster.attributes.values import get_attribute_key, list_attributes, list_lasting_attributes
 from standfast.cluster.entry import Observation
 from standfast.cluster.participant_events import AttributeSubmitted
-from standfast.cluster.replication.replica import Session, find_common_protocol, has_epoch_begun
+from standfast.cluster.replication.replica import Session, has_epoch_begun
 from standfast.wire.attributes import NodeAttribute
-from standfast.wire.protocol_versions import CLONES_SINCE
 
 
 class WriteQueue(Struct, frozen=True):
@@ -40,8 +39,7 @@ def report_pending_writes(queue: WriteQueue, session: Session) -> tuple[WriteQue
     if state is None or member is None or member.incarnation != me.incarnation:
         return queue, ()
     queue = replace(queue, pending=tuple(w for w in queue.pending if w.number > member.attribute_writes))
-    may_send = session.quorate and min(state.protocol, find_common_protocol(session)) >= CLONES_SINCE
-    if not queue.pending or not may_send or session.evicted:
+    if not queue.pending or not session.quorate or session.evicted:
         return queue, ()
     return queue, (Observation(incarnation=me.incarnation, fact=AttributesWritten(queue.pending)),)
 

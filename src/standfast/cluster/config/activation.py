@@ -15,7 +15,7 @@ from standfast.cluster.fencing.fence_delays import apply_new_fence_delays
 from standfast.cluster.fencing.service_release import revoke_releases
 from standfast.cluster.modes import StopPhase, get_stop_phase
 from standfast.cluster.proposal import ActivateConfig, BeginHalt, FinishDistribution
-from standfast.cluster.replication.feature_level import find_stored_feature_level
+from standfast.cluster.replication.feature_level import find_config_feature_level
 from standfast.cluster.replication.initial_state import create_service_records
 from standfast.cluster.services.probation_end import mark_restarting_changes
 from standfast.cluster.services.service_order import get_dependency_graph
@@ -39,12 +39,6 @@ from standfast.membership.quorum import VoteTableChanged, apply_quorum_event
 from standfast.membership.votes import build_vote_table
 from standfast.services.dependencies import list_removed_edges
 from standfast.services.instance_index import index_instances
-from standfast.services.legacy import (
-    find_deadlocked_services,
-    find_handover_sources,
-    find_newly_nested_guests,
-    mark_moved_resources,
-)
 from standfast.services.state.definition_changes import (
     DefinitionChanges,
     carry_over_failures,
@@ -52,18 +46,14 @@ from standfast.services.state.definition_changes import (
     compare_definitions,
     is_follower,
 )
-from standfast.services.state.failed_nodes import clear_failures
 from standfast.services.state.handover import mark_config_handovers
 from standfast.services.state.interruption import mark_interrupting_changes
+from standfast.services.state.nested_guests import (
+    find_newly_nested_guests,
+)
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.state.restart_needed import resolve_definitions
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import (
-    DEVICE_CHANGES_SINCE,
-    EXCLUSION_SINCE,
-    ROLLBACK_SINCE,
-    UNPROVEN_SINCE,
-)
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
@@ -77,7 +67,7 @@ def activate_config(state: ClusterState, proposal: ActivateConfig) -> ClusterSta
         return state
     if not staging.is_staged_on_all_members(state, request.id):
         return state  # a node has joined since the proposal
-    if (level := find_stored_feature_level(request.cluster, state.store).level) > state.protocol:
+    if (level := find_config_feature_level(request.cluster).level) > state.protocol:
         text = ReasonCode.CONFIG_NEEDS_PROTOCOL(version=level)
         return finish_request(
             replace(state, staging=None), request.id, Code.FAIL, text=text, reason="invalid"
@@ -89,7 +79,7 @@ def activate_config(state: ClusterState, proposal: ActivateConfig) -> ClusterSta
     old, new = state.config, request.cluster
     kept = {node.nodeid for node in new.nodes}
     table = replace(build_vote_table(new), leaving=state.ballot.leaving)
-    changes = compare_definitions(old, new, state.protocol)
+    changes = compare_definitions(old, new)
     active = replace(
         record_distrusted_outlets(state),
         config=new,
@@ -113,9 +103,8 @@ def activate_config(state: ClusterState, proposal: ActivateConfig) -> ClusterSta
             waiting=tuple(m.nodeid for m in state.members),
         ),
     )
-    if state.protocol >= DEVICE_CHANGES_SINCE:
-        device_changes = record_device_changes(state.fence.device_changes, old, new)
-        active = replace(active, fence=replace(active.fence, device_changes=device_changes))
+    device_changes = record_device_changes(state.fence.device_changes, old, new)
+    active = replace(active, fence=replace(active.fence, device_changes=device_changes))
     active = _carry_over_state(state, revoke_releases(active, changes.redefined), changes, request.restores)
     return (
         active if new.fence_daemon == old.fence_daemon else apply_new_fence_delays(active, old.fence_daemon)
@@ -139,11 +128,10 @@ def _carry_over_state(
 ) -> ClusterState:
     """Carry the stop order and operators' decisions over to a new configuration, which may restore a version."""
     new, renames = _carry_over_order(old, new, changes), find_renames(old.config, new.config)
-    if old.protocol >= ROLLBACK_SINCE:
-        new = rollback.restore_rollback_point(
-            rollback.cancel_reverted_changes(old, new, changes), restores, changes
-        )
-        new = replace(new, rollback_point=rollback.build_rollback_point(old, new, changes, renames))
+    new = rollback.restore_rollback_point(
+        rollback.cancel_reverted_changes(old, new, changes), restores, changes
+    )
+    new = replace(new, rollback_point=rollback.build_rollback_point(old, new, changes, renames))
     return carry_over_decisions(mark_restarting_changes(old, new, changes), renames)
 
 
@@ -189,14 +177,7 @@ def describe_handover_conflict(state: ClusterState, new: Cluster) -> Reason:
     after = resolve_definitions(new.rm)
     if guests := find_newly_nested_guests(state.services, after):
         return ReasonCode.GUEST_WOULD_RUN_TWICE(names=" and ".join(guests))
-    if state.protocol >= EXCLUSION_SINCE:
-        return NO_REASON
-    circle = find_deadlocked_services(
-        find_handover_sources(state.services, resolve_definitions(state.config.rm), after)
-    )
-    if not circle:
-        return NO_REASON
-    return ReasonCode.CIRCULAR_HANDOVER(names=" and ".join(circle))
+    return NO_REASON
 
 
 def _update_service_records(
@@ -234,8 +215,6 @@ def _update_service_records(
     records.extend(record for record in added if record.name not in known)
     records = [r if r.removed else _update_failures(r, state, new, changes) for r in records]
     records.sort(key=lambda record: record.name)
-    if state.protocol < EXCLUSION_SINCE:
-        return mark_moved_resources(state.services, records, before, after)
     return mark_config_handovers(state.services, records, before, after, new.config_version)
 
 
@@ -243,8 +222,6 @@ def _update_failures(
     record: ServiceRecord, state: ClusterState, new: Cluster, changes: DefinitionChanges
 ) -> ServiceRecord:
     """Return the record of a configured instance with what its failures mean under the new configuration."""
-    if state.protocol < UNPROVEN_SINCE:
-        return clear_failures(record) if record.name in changes.redefined else record
     service = index_instances(new)[record.name]
     if record.name in changes.redefined:
         return carry_over_failures(record, changes, service)

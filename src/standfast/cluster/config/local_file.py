@@ -12,7 +12,6 @@ from standfast.cluster.participant_effects import (
 )
 from standfast.cluster.reconciliation import Reconciliation
 from standfast.cluster.store.lone_updates import list_updates_to_confirm
-from standfast.wire.protocol_versions import CONTENT_SINCE
 
 
 def reconcile_configuration(step: Reconciliation) -> None:
@@ -28,11 +27,7 @@ def reconcile_configuration(step: Reconciliation) -> None:
         step.tasks.append(staging)
     if (offer := get_due_config_offer(state, member.nodeid, own_work)) is not None and step.allowed.may_act:
         step.tasks.append(offer)
-    if (
-        member.offered_version
-        and step.protocol >= CONTENT_SINCE
-        and has_offer_failed(state, member, own_work)
-    ):
+    if member.offered_version and has_offer_failed(state, member, own_work):
         step.facts.append(ConfigOfferEnded())
     _reconcile_written_version(step)
 

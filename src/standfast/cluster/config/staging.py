@@ -13,7 +13,6 @@ from standfast.cluster.proposal import BeginStaging
 from standfast.cluster.state import ClusterState, ConfigRequest, HaltRequest, Staging
 from standfast.conf.model import Cluster, FenceDaemon, ResourceElement
 from standfast.ids import NodeId
-from standfast.wire.protocol_versions import FENCE_REPAIR_SINCE
 
 STAGE_MS_MAX = 30_000  # staging timeout, after which the update is rejected
 WRITE_MS_MAX = 60_000  # timeout for replacing cluster.conf, after which late members are reported
@@ -43,8 +42,7 @@ def is_blocked_by_full_stop(state: ClusterState, request: ConfigRequest | HaltRe
     A stop may be waiting for a fencing, so that can be reconfigured, unless the stop installs a configuration itself.
     """
     return state.halt is not None and not (
-        state.protocol >= FENCE_REPAIR_SINCE
-        and isinstance(request, ConfigRequest)
+        isinstance(request, ConfigRequest)
         and state.halt.keeps_members
         and state.halt.version == state.config.config_version
         and _omit_fencing(request.cluster) == _omit_fencing(state.config)

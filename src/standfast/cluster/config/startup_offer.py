@@ -22,7 +22,6 @@ from standfast.cluster.participant_effects import OfferConfig
 from standfast.cluster.state import ClusterState, ConfigRequest, Member, MemberStatus
 from standfast.cluster.store.lone_updates import is_lone_update, list_updates_of_peers
 from standfast.ids import NodeId
-from standfast.wire.protocol_versions import CONTENT_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 OFFER_RETRY_MS = 5_000  # delay before an offer is repeated after a transient rejection
@@ -91,7 +90,7 @@ def describe_offer_obstacle(state: ClusterState, me: NodeId, own_work: NodeWork)
 
 def is_offer_pending(state: ClusterState) -> bool:
     """Whether a member is offering a newer configuration. No service starts meanwhile: it may have been removed there."""
-    return state.protocol >= CONTENT_SINCE and any(
+    return any(
         member.offered_version > state.config.config_version and member.status is MemberStatus.ONLINE
         for member in state.members
     )

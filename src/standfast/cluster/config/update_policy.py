@@ -17,9 +17,8 @@ from standfast.cluster.proposal import (
     RejectConfig,
 )
 from standfast.cluster.replicas.availability import list_irreplaceable_nodes
-from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
-from standfast.cluster.replicas.stored_record import list_absent_nodes
-from standfast.cluster.replication.feature_level import describe_unmet_requirement, find_stored_feature_level
+from standfast.cluster.replicas.clone_view import index_replicated_clones
+from standfast.cluster.replication.feature_level import describe_unmet_requirement, find_config_feature_level
 from standfast.cluster.state import ClusterState, ConfigRequest, HaltRequest
 from standfast.cluster.vote_requests import describe_quorum_loss
 from standfast.conf.fencing.reservations import explain_changed_keys
@@ -27,7 +26,6 @@ from standfast.conf.fencing.self_fencing import find_plan
 from standfast.conf.instances import get_configured_name
 from standfast.conf.model import Cluster
 from standfast.membership.quorum import is_durable_majority
-from standfast.wire.protocol_versions import FULL_STOP_SINCE, RENAMED_RECORDS_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 NOT_YET = "not-yet"  # the reason for which an offer is rejected, but stays pending
@@ -102,10 +100,8 @@ def _decide_activation(state: ClusterState, request: ConfigRequest) -> ActivateC
     ):
         return reject_for_now(request, obstacle)
     objection = (
-        (not request.is_startup_offer and _describe_missing_replicas(state, request.cluster))
-        or (not request.is_startup_offer and _describe_dropped_replica(state, request.cluster))
-        or ReasonCode.TEXT(text=explain_changed_keys(state.config, request.cluster))
-    )
+        not request.is_startup_offer and _describe_dropped_replica(state, request.cluster)
+    ) or ReasonCode.TEXT(text=explain_changed_keys(state.config, request.cluster))
     if text := objection:
         return RejectConfig(request=request.id, reason="invalid", because=text)
     return ActivateConfig(request=request.id, because=ReasonCode.CONFIG_STAGED(version=proposed))
@@ -115,9 +111,7 @@ def describe_temporary_obstacle(state: ClusterState, request: ConfigRequest) -> 
     """Return what in the cluster's present state prevents the activation of a valid configuration, or NO_REASON."""
     return (
         _describe_nodeid_conflict(state, request.cluster)
-        or ReasonCode.TEXT(
-            text=describe_unmet_requirement(find_stored_feature_level(request.cluster, state.store), state)
-        )
+        or ReasonCode.TEXT(text=describe_unmet_requirement(find_config_feature_level(request.cluster), state))
         or ReasonCode.TEXT(text=describe_config_obstacle(state, request.cluster))
         or describe_manual_start(state, request)
         or _describe_unarmed_victim(state, request.cluster)
@@ -137,43 +131,13 @@ def _describe_unarmed_victim(state: ClusterState, new: Cluster) -> Reason:
     return NO_REASON
 
 
-def _describe_missing_replicas(state: ClusterState, new: Cluster) -> Reason:
-    """Object to a rename that would leave a replicated clone without a primary.
-
-    With a member of an earlier release, the new name has no replication record, so its first promotion needs a report
-    from every copy.
-    """
-    before, after = index_replicated_clones(state.config), index_replicated_clones(new)
-    if state.protocol >= RENAMED_RECORDS_SINCE or before.keys() <= after.keys():
-        return NO_REASON
-    for name, target in sorted(find_renames(state.config, new).items()):
-        if name in before and target in after:
-            view = CloneView(state, name)
-            missing = [
-                node for node in after[target].nodes if node in view.nodes and node not in view.running
-            ]
-            if view.is_promoted and missing:
-                return ReasonCode.TEXT(
-                    text=f"{name} would have no primary after a rename, because no copy is running on "
-                    f"{', '.join(missing)}; start all copies first, and check them with: standfast replica status"
-                )
-            if view.is_promoted and after[target].requires_quorum and (absent := list_absent_nodes(state)):
-                return ReasonCode.TEXT(
-                    text=f"{name} would have no primary after a rename, because {absent[0]} is offline; "
-                    "first run there: standfast node start"
-                )
-    return NO_REASON
-
-
 def _describe_dropped_replica(state: ClusterState, new: Cluster) -> Reason:
     """Object to an update after which no election would wait for a copy that may have the newest data."""
     before, after = index_replicated_clones(state.config), index_replicated_clones(new)
     renames = {} if before.keys() <= after.keys() else find_renames(state.config, new)
     for name in sorted(before.keys() & state.replicas.keys()):
         target = renames.get(name, name)
-        if target in after and (
-            nodes := list_irreplaceable_nodes(state, name, after[target].nodes, is_renamed=target != name)
-        ):
+        if target in after and (nodes := list_irreplaceable_nodes(state, name, after[target].nodes)):
             return ReasonCode.TEXT(
                 text=f"the copy of {name} on {min(nodes)} may have the newest data; keep that node until "
                 "another copy is in sync, or first choose another copy with: standfast replica promote --force"
@@ -215,7 +179,7 @@ def _decide_full_cluster_stop(state: ClusterState, request: HaltRequest) -> Begi
         )
     if why:
         return RejectConfig(request=request.id, reason="invalid", because=why)
-    if proposed > current or (request.document == state.document and state.protocol >= FULL_STOP_SINCE):
+    if proposed > current or request.document == state.document:
         because = ReasonCode.HALT_REQUESTED(version=proposed)
         return BeginHalt(request=request.id, because=because)
     text = ReasonCode.CONFIG_NOT_NEWER(version=proposed, current=current)

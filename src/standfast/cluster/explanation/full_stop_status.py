@@ -36,7 +36,7 @@ def describe_full_stop(session: Session) -> FullStop | None:
 
 def _describe_failure(state: ClusterState) -> str:
     assert state.halt is not None
-    # With an earlier release as a member, the state does not record the failure.
+    # The state records a failure only while the stop keeps its members.
     return state.halt.failure or ("" if state.halt.keeps_members else describe_stop_failure(state))
 
 

@@ -38,7 +38,6 @@ from standfast.services.state.proposal import get_parent_request
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState, get_migration_target
 from standfast.wire.ledger import Cause, CauseKind, LedgerLine, RejectedNode
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import EVENT_FIELDS_SINCE
 from standfast.wire.reason_encoding import encode_reason
 from standfast.wire.reasons import DAEMON_HUNG, Reason, ReasonCode
 
@@ -119,12 +118,8 @@ def build_ledger_lines(applied: AppliedEntry, at_ms: int, late: DetectionDelay) 
         *_build_request_lines(applied),
         *(_build_change_line(change, applied, passed, late) for change in changes),
     ]
-    # An entry of an earlier protocol has only the texts of a requester and of a failed agent call.
-    has_fields = min(before.protocol, after.protocol) >= EVENT_FIELDS_SINCE
-    lines = [
-        replace(line, id=f"{place}.{n}", at_ms=at_ms, has_fields=has_fields) for n, line in enumerate(lines)
-    ]
-    # Earlier releases do not write these lines. They come last, so that the others have the same IDs on all nodes.
+    lines = [replace(line, id=f"{place}.{n}", at_ms=at_ms, has_fields=True) for n, line in enumerate(lines)]
+    # A new kind of line belongs at the end, so that the others have the same IDs on nodes of the previous release.
     added = (
         *(() if before.config is after.config else build_config_lines(before.config, after.config)),
         *build_wait_lines(before, after, lines),
@@ -158,28 +153,6 @@ def build_initial_lines(state: ClusterState, at_ms: int) -> tuple[LedgerLine, ..
             has_fields=True,
         )
         for number, change in enumerate((*list_pending_fence_events(state), *frozen))
-    )
-
-
-def build_preexisting_service_lines(state: ClusterState, me: str, at_ms: int) -> tuple[LedgerLine, ...]:
-    """Return `service.started` lines for running services that were started by a release without an event log.
-
-    All nodes use the same ids for these lines, so only the first is kept when their logs are merged.
-    """
-    return tuple(
-        LedgerLine(
-            id=f"found-{record.name}",
-            at_ms=at_ms,
-            event="service.started",
-            subject=record.name,
-            node=state.name_of(record.owner),
-            text=f"on {state.name_of(record.owner)}: {ReasonCode.RAN_BEFORE_UPGRADE()}",
-            reason=encode_reason(ReasonCode.RAN_BEFORE_UPGRADE()),
-            told_by=me,
-            has_fields=True,
-        )
-        for record in state.services
-        if record.state is ServiceState.STARTED and record.owner is not None
     )
 
 

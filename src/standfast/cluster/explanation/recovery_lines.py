@@ -8,12 +8,11 @@ from standfast.cluster.state import ClusterState
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import find_changed_records
 from standfast.wire.ledger import EARLY_EXIT, PROBATION, RECOVERY_CONFIRMED, UNCONFIRMED, LedgerLine
-from standfast.wire.protocol_versions import PROBATION_EVENTS_SINCE, PROBATION_SINCE
 
 
 def find_run_outcome(old: ServiceRecord | None, new: ServiceRecord, state: ClusterState) -> str:
     """Return the `outcome` for the event of an instance's start or failure, or ""."""
-    if old is None or state.protocol < PROBATION_SINCE:
+    if old is None:
         return ""
     if (old.state, new.state) == (ServiceState.STARTED, ServiceState.RECOVERABLE):
         return EARLY_EXIT if old.down_since_s else ""
@@ -23,9 +22,7 @@ def find_run_outcome(old: ServiceRecord | None, new: ServiceRecord, state: Clust
     is_unconfirmed = is_recovery_unconfirmed(state, new)
     if (is_failover or is_unconfirmed) and judge_endpoints(state, new):
         return UNCONFIRMED
-    if not is_unconfirmed:
-        return ""
-    return PROBATION if state.protocol >= PROBATION_EVENTS_SINCE else UNCONFIRMED
+    return PROBATION if is_unconfirmed else ""
 
 
 def build_recovery_lines(before: ClusterState, after: ClusterState) -> Iterator[LedgerLine]:
@@ -36,7 +33,5 @@ def build_recovery_lines(before: ClusterState, after: ClusterState) -> Iterator[
             continue
         if old.down_since_s and new.state is ServiceState.STARTED and new.owner is not None:
             text = "its failures were reset" if new.down_since_s else "it has stayed up"
-            if after.protocol < PROBATION_SINCE:
-                text = "its start counts as a recovery while a node runs an earlier release"
             node = after.name_of(new.owner)
             yield LedgerLine(id="", at_ms=0, event=RECOVERY_CONFIRMED, subject=new.name, node=node, text=text)

@@ -14,7 +14,6 @@ from standfast.conf.policy_model import ReplicationPolicy
 from standfast.services.scheduler.operator_advice import format_service_command
 from standfast.wire.control.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 from standfast.wire.ledger import NO_WRITE_LOST
-from standfast.wire.protocol_versions import STUCK_STOPS_SINCE
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
 from standfast.wire.replica_slots import list_lost_slots
 
@@ -224,8 +223,7 @@ def _describe_fencing_reservation(state: ClusterState, view: CloneView) -> str:
     others = [member.nodeid for member in state.members if member.nodeid != view.role.owner]
     if not view.requires_quorum and (cause := forecast_fencing(state, view.role.owner, others).because):
         return f", but it would wait for an operator, because {view.owner} cannot be fenced: {cause}"
-    needs_stop = not view.requires_quorum or state.protocol < STUCK_STOPS_SINCE
-    if needs_stop and (limit := describe_fencing_limit(state, view.name)):
+    if not view.requires_quorum and (limit := describe_fencing_limit(state, view.name)):
         return (
             f", but none follows if the primary cannot be stopped: {limit}; "
             f"fix the cause, then run: {format_service_command('cleanup', view.name)}"

@@ -4,7 +4,6 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from standfast.alerting.legacy_failures import find_failure_cause
 from standfast.cluster.impairment import find_impairment_cause
 from standfast.cluster.replication.replica import Session
 from standfast.cluster.services.probation_end import is_recovery_unconfirmed
@@ -21,7 +20,6 @@ from standfast.services.state.proposal import Start
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.wire.control.protocol import ServiceStatus
 from standfast.wire.health import AgentFailure, Cause, CauseKind
-from standfast.wire.protocol_versions import AGENT_FAILURE_SINCE
 from standfast.wire.reasons import OWNER_LOST, Reason, ReasonCode
 from standfast.wire.withheld import make_reason_public
 
@@ -86,7 +84,7 @@ def find_service_cause(
         record.last_owner if record.owner is None or record.state is ServiceState.STARTING else record.owner
     )
     cause = convert_reason_to_cause(
-        record.because, "" if nodeid is None else state.name_of(nodeid), record.agent_failure, state.protocol
+        record.because, "" if nodeid is None else state.name_of(nodeid), record.agent_failure
     )
     if cause.kind == CauseKind.FAILURE or record.is_partial:
         return replace(cause, is_unproven=record.is_unproven and not is_copy(record.name))
@@ -149,24 +147,20 @@ def _find_last_failure(record: ServiceRecord, state: ClusterState) -> Cause:
     """Return the failure from which an instance is recovering. Its own reason may only say that it is retried."""
     for last in state.fail_counts:
         if last.service == record.name and last.nodeid is not None and last.last_s >= record.down_since_s:
-            return convert_reason_to_cause(
-                last.text, state.name_of(last.nodeid), last.agent_failure, state.protocol
-            )
+            return convert_reason_to_cause(last.text, state.name_of(last.nodeid), last.agent_failure)
     return _build_cause(CauseKind.FAILURE, "it has been started again, but is not yet known to serve")
 
 
-def convert_reason_to_cause(reason: Reason, node: str, failure: AgentFailure | None, protocol: int) -> Cause:
+def convert_reason_to_cause(reason: Reason, node: str, failure: AgentFailure | None) -> Cause:
     """Return the failure on `node` that a reason contains, or else the reason's text.
 
-    `failure` is used if the reason quotes it. The text is parsed only if `protocol` cannot carry a failure's fields.
+    `failure` is used if the reason quotes it.
     """
     inner: Reason | str | None = reason
     while isinstance(inner, Reason):
         text = str(inner.arguments.get("text", ""))
         if failure is not None and failure.text in text:
             return failure.to_cause(node)
-        if protocol < AGENT_FAILURE_SINCE and (cause := find_failure_cause(text, node)):
-            return cause
         if action := _FAILED_ACTIONS.get(inner.code):
             return Cause(kind=CauseKind.FAILURE.value, text=text, node=node, action=action)
         inner = inner.arguments.get("reason")

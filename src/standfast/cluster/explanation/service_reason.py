@@ -36,7 +36,6 @@ from standfast.services.state.handover import Handovers
 from standfast.services.state.on_fail import is_left_untouched
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.health import WarningFields
-from standfast.wire.protocol_versions import CONFIRMED_STOP_SINCE
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.remedy_names import rename_commands
 
@@ -95,7 +94,7 @@ def advise_on_failed_stop(record: ServiceRecord, state: ClusterState) -> str:
     """Return the clauses to append for a stop that has failed on a member, or ""."""
     node = record.last_owner
     member = None if node is None else state.member(node)
-    if member is None or member.killed or state.protocol < CONFIRMED_STOP_SINCE:
+    if member is None or member.killed:
         return ""
     if not is_stuck(record) or is_left_untouched(record, member.nodeid):
         return ""
@@ -134,7 +133,7 @@ def _describe_failed_stop(record: ServiceRecord, state: ClusterState) -> str:
     if not is_stuck(record) or record.last_owner is None or record.because.code is ReasonCode.ON_FAIL_BLOCK:
         return ""
     node = state.name_of(record.last_owner)
-    cause = convert_reason_to_cause(record.because, node, record.agent_failure, state.protocol)
+    cause = convert_reason_to_cause(record.because, node, record.agent_failure)
     resource = f' of {cause.resource_type} "{cause.resource}"' if cause.resource else ""
     return (
         f"the {cause.action or 'stop'}{resource} failed on {node}: {cause.text}; it may still run there until a reboot "

@@ -31,7 +31,6 @@ from standfast.services.state.sorted_records import find_changed_records, find_i
 from standfast.wire.control.fencing import NO_METHOD_TEXT, Result
 from standfast.wire.control.maintenance import NOT_FENCED
 from standfast.wire.ledger import EXEMPT, REPLICATION_CHANGED
-from standfast.wire.protocol_versions import NO_METHOD_EVENT_SINCE, PROVEN_COPIES_SINCE
 from standfast.wire.reasons import NO_REASON, Reason
 
 _TRANSITION_EVENTS = frozenset(
@@ -135,7 +134,7 @@ def _list_replication_changes(before: ClusterState, after: ClusterState) -> Iter
         old, new = before.replicas[name].record, after.replicas[name].record
         if old is not new and (text := describe_record(new)) != describe_record(old):
             loss = ""
-            if after.protocol >= PROVEN_COPIES_SINCE and (role := after.service(make_primary_name(name))):
+            if role := after.service(make_primary_name(name)):
                 is_switchover = is_planned(role, after, build_scheduler_context(after, after.now_ms))
                 loss = describe_write_loss(before.replicas[name], new, is_planned=is_switchover)
             yield StateChange(REPLICATION_CHANGED, name, f"{text}; {loss}" if loss else text, detail=loss)
@@ -216,7 +215,7 @@ def _list_fencing_changes(before: ClusterState, after: ClusterState) -> list[Sta
         elif old is None:
             text = f"{victim.reason}{_describe_fence_delay(victim, after)}"
             lines.append(StateChange("fence.victim", name, text))
-        if after.protocol >= NO_METHOD_EVENT_SINCE and is_due_without_method(victim, after):
+        if is_due_without_method(victim, after):
             if old is None or not is_due_without_method(old, before):
                 text = f"{NO_METHOD_TEXT}; {describe_manual_fencing(name)}"
                 lines.append(StateChange("fence.failed", name, text, detail=text))

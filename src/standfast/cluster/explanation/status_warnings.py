@@ -259,7 +259,7 @@ def _list_repeated_failures(state: ClusterState, time_s: int) -> Iterator[Status
         if time_s - fail_count.last_s <= FAIL_COUNT_EXPIRY_S and not is_redefined:
             text = f"{fail_count.service}: {_describe_repeated_failure(fail_count, state, time_s)}"
             node = "" if fail_count.nodeid is None else state.name_of(fail_count.nodeid)
-            cause = convert_reason_to_cause(fail_count.text, node, fail_count.agent_failure, state.protocol)
+            cause = convert_reason_to_cause(fail_count.text, node, fail_count.agent_failure)
             name = get_configured_name(record.name)
             problem = build_unstable_service_problem(name, fail_count.times, cause, text)
             outages = fail_count.times - fail_count.repeats

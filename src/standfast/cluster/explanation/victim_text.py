@@ -19,7 +19,6 @@ from standfast.services.state.restart_needed import resolve_definitions
 from standfast.wire.control.fencing import NO_METHOD_TEXT
 from standfast.wire.control.maintenance import NOT_FENCED, describe_omitted_node
 from standfast.wire.health import FencingPhase, FencingProgress, Remedy, RemedyOperation, WarningFields
-from standfast.wire.protocol_versions import REQUIRES_QUORUM_SINCE
 from standfast.wire.reasons import EXPULSIONS, LAST_SEEN_STOPPING
 from standfast.wire.remedy_names import rename_commands
 
@@ -172,7 +171,7 @@ def describe_manual_fencing(name: str) -> str:
 
 def _find_blocked_address(state: ClusterState, nodeid: NodeId) -> str:
     """Return a service that waits for a node without a fence method although it has only virtual IPs, or ""."""
-    if (node := state.node(nodeid)) is None or node.methods or state.protocol < REQUIRES_QUORUM_SINCE:
+    if (node := state.node(nodeid)) is None or node.methods:
         return ""
     waiting, trees = set(list_services_awaiting_fencing(state, nodeid)), resolve_definitions(state.config.rm)
     for service in state.config.rm.services:

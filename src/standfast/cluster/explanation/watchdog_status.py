@@ -6,13 +6,11 @@ from standfast.alerting.problem_builder import build_warning
 from standfast.cluster.state import ClusterState
 from standfast.conf.fencing.self_fencing import DERIVED_MARGIN, find_short_lease
 from standfast.wire.health import Problem, WarningFields
-from standfast.wire.protocol_versions import DERIVED_LEASE_SINCE
 
 
 def list_watchdog_warnings(state: ClusterState) -> Iterator[Problem]:
     """Yield a warning for a lease that is too short to outlast a recovery."""
-    # The remedy would be refused while an earlier release is a member.
-    if state.protocol >= DERIVED_LEASE_SINCE and (short := find_short_lease(state.config)):
+    if short := find_short_lease(state.config):
         warning = WarningFields(
             f"a broken link can reset a healthy node, because the watchdog lease lasts {short.lease_ms // 1000} s "
             f"and a recovery can take {short.needed_ms // 1000} s",

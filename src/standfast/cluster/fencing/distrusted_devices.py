@@ -36,11 +36,10 @@ from standfast.fencing.device_trust import (
 )
 from standfast.ids import NodeId
 from standfast.wire.control.fencing import FencePath, Proof
-from standfast.wire.protocol_versions import DEVICE_TRUST_SINCE, OUTLET_TRUST_SINCE
 
 
 class _StoredEvidence(DeviceEvidence, frozen=True, kw_only=True):
-    """Evidence with the `compute_outlet_digest` of its device, which protocol 5 neither writes nor reads."""
+    """Evidence with the `compute_outlet_digest` of its device."""
 
     outlet: str = ""
 
@@ -54,7 +53,7 @@ def apply_check_report(state: ClusterState, report: CheckReport, sender: NodeId)
 
 def record_device_evidence(state: ClusterState, evidence: Iterable[DeviceEvidence]) -> ClusterState:
     """Distrust devices, or trust them again, according to new observations."""
-    for new in evidence if state.protocol >= DEVICE_TRUST_SINCE else ():
+    for new in evidence:
         state = record_watchdog_proof(state, new)
         stored = _find_evidence(state, new.nodeid, new.target)
         if not stored and update_distrust(None, new):
@@ -69,7 +68,7 @@ def record_device_evidence(state: ClusterState, evidence: Iterable[DeviceEvidenc
 
 def record_distrusted_outlets(state: ClusterState) -> ClusterState:
     """Add the plug and address to evidence that lacks them. This must precede a change of the configuration."""
-    for known in _list_stored_evidence(state) if state.protocol >= OUTLET_TRUST_SINCE else ():
+    for known in _list_stored_evidence(state):
         if not known.outlet and (step := _index_steps(state, known.nodeid).get(known.target)):
             state = _write_evidence(state, known, replace(known, outlet=compute_outlet_digest(step)))
     return state
@@ -82,7 +81,7 @@ def distrust_after_requester_loss(
 
     The requester has probably switched itself off. Fencing it through the other swapped plug would switch off the target.
     """
-    for cut in state.fence.cuts if state.protocol >= OUTLET_TRUST_SINCE else ():
+    for cut in state.fence.cuts:
         node, requester, member = state.node(cut.nodeid), state.node(lost), state.member(cut.nodeid)
         has_survived = cut.nodeid in synced and member is not None and member.incarnation == cut.incarnation
         if node and requester and has_survived and cut.by == lost and cut.until_ms is None:
@@ -113,8 +112,7 @@ def _list_switched_steps(
 
 def list_distrusted_devices(state: ClusterState | None, nodeid: NodeId) -> tuple[DeviceEvidence, ...]:
     """Return the evidence against a node's devices as they are configured now."""
-    # An earlier protocol could not clear the records.
-    if state is None or state.protocol < DEVICE_TRUST_SINCE or not select_kind(state.store, DISTRUST):
+    if state is None or not select_kind(state.store, DISTRUST):
         return ()
     node = state.node(nodeid)
     found = (
@@ -162,7 +160,7 @@ def _find_evidence(state: ClusterState, nodeid: NodeId, target: str) -> list[_St
     An unknown agent may select its outlet by any option, so two of its configured devices share no evidence.
     """
     steps = _index_steps(state, nodeid)
-    step = steps.get(target) if state.protocol >= OUTLET_TRUST_SINCE else None
+    step = steps.get(target)
 
     def is_same_outlet(known: _StoredEvidence) -> bool:
         return (
@@ -192,8 +190,6 @@ def _list_stored_evidence(state: ClusterState) -> list[_StoredEvidence]:
 def _write_evidence(state: ClusterState, key: DeviceEvidence, kept: DeviceEvidence | None) -> ClusterState:
     """Store `kept` under the node and target of `key`, or clear that record."""
     fields = {} if kept is None else asdict(kept)
-    if state.protocol < OUTLET_TRUST_SINCE:
-        fields.pop("outlet", None)
     value = json.encode(fields).decode() if fields else ""
     return write_record_if_changed(
         state, StoredRecord(DISTRUST, f"{key.nodeid} {key.target}", permanent=value)

@@ -4,7 +4,6 @@ from standfast.cluster.state import ClusterState
 from standfast.fencing.requested_fencing import find_fence_request
 from standfast.ids import NodeId
 from standfast.membership.quorum_after_failure import would_be_quorate
-from standfast.wire.protocol_versions import WATCHDOG_DRILL_SINCE
 
 
 def explain_quorum_loss_by_drill(state: ClusterState, victim: NodeId) -> str:
@@ -16,7 +15,7 @@ def explain_quorum_loss_by_drill(state: ClusterState, victim: NodeId) -> str:
         and member.nodeid != victim
     ]
     survivors = [member.nodeid for member in state.members if member.nodeid not in (victim, *doomed)]
-    if state.protocol < WATCHDOG_DRILL_SINCE or would_be_quorate(state.config, state.ballot, survivors):
+    if would_be_quorate(state.config, state.ballot, survivors):
         return ""
     problem = f"the cluster would lose quorum without {state.name_of(victim)}, and stop all services"
     if doomed:

@@ -72,7 +72,6 @@ from standfast.fencing.keepalive_rule import Enforce, Lease, WatcherState
 from standfast.fencing.watchdog_wait import is_being_fenced
 from standfast.ids import NodeId
 from standfast.membership.quorum import is_durable_majority
-from standfast.wire.protocol_versions import STORAGE_SINCE
 
 RETRY_MS_MIN, RETRY_MS_MAX = 1_000, 4_000
 _REQUESTS_MAX = 64  # requests that are remembered
@@ -291,5 +290,5 @@ def overlaps_every_quorum(state: ClusterState, nodes: set[NodeId]) -> bool:
 
 def _get_active_state(node: Participant) -> ClusterState | None:
     state = node.session.state
-    is_active = state is not None and state.protocol >= STORAGE_SINCE and compute_permission(node).may_act
+    is_active = state is not None and compute_permission(node).may_act
     return state if is_active else None

@@ -56,7 +56,6 @@ from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import index_instances
 from standfast.services.state.handover import collect_identifiers
 from standfast.services.state.restart_needed import resolve_definitions
-from standfast.wire.protocol_versions import REQUIRES_QUORUM_SINCE
 
 
 class Waiver(Struct, frozen=True, omit_defaults=True):
@@ -153,4 +152,4 @@ def _read_effective_waiver(state: ClusterState, nodeid: NodeId) -> Waiver:
     """
     waiver = read_waiver(state, nodeid)
     is_used = waiver.keys or (has_quorum_services(state.config) and not state.ballot.table.arbiter)
-    return waiver if is_used and state.protocol >= REQUIRES_QUORUM_SINCE else NO_WAIVER
+    return waiver if is_used else NO_WAIVER

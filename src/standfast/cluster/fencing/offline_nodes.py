@@ -15,7 +15,6 @@ from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.fencing.domain import Victim
 from standfast.fencing.results import move_victim_to_history
 from standfast.ids import NodeId, ServiceName
-from standfast.wire.protocol_versions import REQUIRES_QUORUM_SINCE
 
 FAILED_STOP = "a failed stop"  # in `ServiceRecord.delays`, for the second instance of a service
 
@@ -71,7 +70,7 @@ def clear_rejoined_victim(state: ClusterState, nodeid: NodeId) -> ClusterState:
 
 def _is_rejoined_without_method(state: ClusterState, nodeid: NodeId) -> bool:
     """Return True for an online victim that nothing can fence, in a cluster that uses requires="quorum"."""
-    if state.fence.victim(nodeid) is None or state.protocol < REQUIRES_QUORUM_SINCE:
+    if state.fence.victim(nodeid) is None:
         return False
     node, member = state.node(nodeid), state.member(nodeid)
     if node is None or node.methods or member is None or member.status is not MemberStatus.ONLINE:

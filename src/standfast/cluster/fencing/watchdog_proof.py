@@ -15,7 +15,6 @@ from standfast.conf.model import ClusterNode, FenceStep
 from standfast.fencing.device_trust import DeviceEvidence, EvidenceKind, build_evidence, compute_target_digest
 from standfast.fencing.requested_fencing import find_running_fence_request
 from standfast.ids import Incarnation, NodeId
-from standfast.wire.protocol_versions import WATCHDOG_DRILL_SINCE
 from standfast.wire.storage import StorageKind
 
 
@@ -28,7 +27,7 @@ def find_lease_step(node: ClusterNode | None) -> FenceStep | None:
 def is_in_watchdog_drill(state: ClusterState, nodeid: NodeId, incarnation: Incarnation) -> bool:
     """Return True if a node is in a drill whose requester will verify that the watchdog has reset it."""
     request = find_running_fence_request(state.fence.cuts, nodeid, incarnation)
-    is_in_drill = request is not None and request.drill and state.protocol >= WATCHDOG_DRILL_SINCE
+    is_in_drill = request is not None and request.drill
     return is_in_drill and find_lease_step(state.node(nodeid)) is not None
 
 
@@ -52,7 +51,7 @@ def build_watchdog_defect(member: Member, name: str, step: FenceStep) -> DeviceE
 
 def record_watchdog_proof(state: ClusterState, evidence: DeviceEvidence) -> ClusterState:
     """Store the evidence if it comes from `build_watchdog_proof`."""
-    if state.protocol < WATCHDOG_DRILL_SINCE or evidence.kind is not EvidenceKind.RIGHT_MACHINE:
+    if evidence.kind is not EvidenceKind.RIGHT_MACHINE:
         return state
     step = find_lease_step(state.node(evidence.nodeid))
     if step is None or compute_target_digest(step) != evidence.target:
@@ -72,7 +71,7 @@ def is_watchdog_proven(state: ClusterState, nodeid: NodeId) -> bool:
 def needs_watchdog_drill(state: ClusterState, node: ClusterNode) -> bool:
     """Return True if a node's watchdog is unproven, and a drill would test it. A drill uses the first fence method."""
     step = find_lease_step(node)
-    if step is None or step not in node.methods[0].steps or state.protocol < WATCHDOG_DRILL_SINCE:
+    if step is None or step not in node.methods[0].steps:
         return False
     return not is_watchdog_proven(state, node.nodeid)
 

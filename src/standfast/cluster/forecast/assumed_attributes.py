@@ -11,7 +11,6 @@ from standfast.ids import NodeId
 from standfast.services.clones.promotion_score import index_score_attributes
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 from standfast.wire.control.check_trial import CheckResult
-from standfast.wire.protocol_versions import RENAMED_RECORDS_SINCE
 
 
 def list_assumed_attributes(config: Cluster, known: Iterable[NodeAttribute]) -> Iterator[NodeAttribute]:
@@ -64,7 +63,7 @@ def _list_scores_without_candidate(state: ClusterState, new: Cluster) -> Iterato
     waiting = {
         name for name, replicas in state.replicas.items() if replicas.is_electing and not replicas.scores
     }
-    if waiting and state.protocol >= RENAMED_RECORDS_SINCE:
+    if waiting:
         for old_name, new_name in find_renames(state.config, new).items():
             if old_name in waiting:
                 yield from index_score_attributes(new.rm).get(new_name, ())

@@ -44,7 +44,6 @@ from standfast.services.state.restart_needed import resolve_definitions
 from standfast.services.state.sorted_records import find_by_name
 from standfast.wire.accepted_loss import Loss
 from standfast.wire.control.config_plan import IN_TRANSITION, ROLLING_ORDER, Dependent, Plan, ServicePlan
-from standfast.wire.protocol_versions import IN_PLACE_SINCE
 from standfast.wire.reasons import ReasonCode
 
 NAMES_SHOWN = 5  # the most service names listed in one sentence
@@ -222,8 +221,7 @@ def _plan_resource_change(
         return None
     where = state.name_of(action.nodeid)
     is_whole = action.service in action.stops  # stopping the root stops all its resources
-    auxiliary = AUXILIARY_TYPES if state.protocol >= IN_PLACE_SINCE else ()
-    interrupts = any(name.partition(":")[0] not in auxiliary for name in action.stops)
+    interrupts = any(name.partition(":")[0] not in AUXILIARY_TYPES for name in action.stops)
     if is_whole:
         what = "restart"
     else:

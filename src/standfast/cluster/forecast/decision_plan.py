@@ -11,7 +11,6 @@ from standfast.conf.model import Cluster
 from standfast.ids import ServiceName
 from standfast.services.state.record import is_guest
 from standfast.wire.control.config_plan import DecisionPlan
-from standfast.wire.protocol_versions import NODE_REMOVAL_SINCE
 
 
 def plan_decisions(state: ClusterState, new: Cluster) -> Iterator[DecisionPlan]:
@@ -28,6 +27,6 @@ def plan_decisions(state: ClusterState, new: Cluster) -> Iterator[DecisionPlan]:
         name = find_record_service(record)
         if name and record.value not in ("", ENABLED) and (service := get_configured_name(name)) in removed:
             decisions.setdefault(service, {})[describe_service_decision(record)] = None
-    renames = find_renames(state.config, new) if decisions and state.protocol >= NODE_REMOVAL_SINCE else {}
+    renames = find_renames(state.config, new) if decisions else {}
     for service, words in sorted(decisions.items()):
         yield DecisionPlan(service, tuple(sorted(words)), renames.get(service, ""))

@@ -43,7 +43,6 @@ from standfast.services.scheduler.scheduler_context import SchedulerContext
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.control.forecast import FailureForecast, FailureKind, Forecasts, ServiceForecast
 from standfast.wire.health import Check
-from standfast.wire.protocol_versions import READINESS_SINCE
 from standfast.wire.quorum_disk import StatusBlock
 
 NO_FENCE_DISKS = "the remaining nodes have too few fence disks, and reset themselves"
@@ -169,12 +168,6 @@ def _forecast_node_loss(
     outcomes = tuple(
         _fail_unready_starts(state, _list_service_outcomes(first, dry_run, lost, fence_forecast, missed_ms))
     )
-    targets = {outcome.target for outcome in outcomes}
-    notes += [
-        f"{state.name_of(nodeid)} lacks a program, so services that need it cannot start there (see: standfast status)"
-        for nodeid in sorted(find_nodes_with_warning(state, Check.PROGRAMS))
-        if state.name_of(nodeid) in targets and state.protocol < READINESS_SINCE
-    ]
     probe = _describe_power_probe(state, lost, left, missed_ms) if outcomes and not is_link_failure else ""
     text = "; ".join(filter(None, (*notes, probe, _describe_fencing_risk(state, lost, fence_forecast))))
     delay_s, pause_ms = state.config.fence_daemon.post_fail_delay_s, None

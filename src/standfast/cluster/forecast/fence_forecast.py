@@ -11,7 +11,6 @@ from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
 from standfast.cluster.state import ClusterState
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
 from standfast.conf.fencing.self_fencing import (
-    compute_full_wait_s,
     count_required_writes,
     estimate_wait_ms,
     find_plan,
@@ -25,7 +24,6 @@ from standfast.fencing.watchdog_wait import AGENT as WATCHDOG
 from standfast.fencing.watchdog_wait import compute_watchdog_wait_s
 from standfast.ids import NodeId
 from standfast.wire.control.fencing import Proof
-from standfast.wire.protocol_versions import LEASE_AGES_SINCE
 
 
 class FencingForecast(Struct, frozen=True, kw_only=True):
@@ -118,8 +116,6 @@ def _lacks_fence_disks(state: ClusterState, victim: NodeId, by: NodeId) -> bool:
 def _estimate_duration(state: ClusterState, victim: NodeId, method: FenceMethod) -> FencingForecast:
     """Estimate a fence method's duration from its devices' last fencing of this node, or failing that of any node."""
     if any(map(is_self_fencing, method.steps)):
-        if state.protocol < LEASE_AGES_SINCE:
-            return FencingForecast(ms=compute_full_wait_s(state.config, victim) * 1000, is_known=True)
         return FencingForecast(ms=estimate_wait_ms(state.config, victim), is_known=True)
     if any(step.agent == WATCHDOG for step in method.steps):
         member = state.member(victim)

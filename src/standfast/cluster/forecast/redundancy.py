@@ -39,7 +39,7 @@ def would_keep_quorum(state: ClusterState, survivors: Collection[NodeId], *, has
 def simulate_quorum_device_loss(state: ClusterState, observer: NodeId) -> ClusterState:
     """Return the state to forecast from when the quorum device gives `observer` no vote.
 
-    While the state does not show that (it is recent, or an older release is a member), assume it for every member.
+    While the state does not show that yet, assume it for every member.
     """
     if observer in find_nodes_with_warning(state, Check.QUORUM_DEVICE):
         return state

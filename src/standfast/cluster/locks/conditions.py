@@ -6,21 +6,16 @@ from standfast.cluster.locks.table import Claim, LockTable
 from standfast.cluster.modes import is_leaving
 from standfast.cluster.node_work import has_no_active_services
 from standfast.cluster.participant import Participant, compute_permission
-from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
 from standfast.cluster.state import ClusterState, MemberStatus, is_epoch_durable
 from standfast.cluster.store.store_replication import is_store_durable
 from standfast.ids import NodeId
 from standfast.wire.control.protocol import Failure
-from standfast.wire.protocol_versions import LOCKS_SINCE
 
 LEAVING = "this node is leaving the cluster"
 
 
 def find_refusal(node: Participant) -> Failure | None:
     """Return why this node accepts no lock requests, or None if it does."""
-    state = node.session.state
-    if state and (text := describe_unmet_requirement(Requirement(LOCKS_SINCE, "application locks"), state)):
-        return Failure(code="upgrade-needed", text=text)
     return (
         Failure(code="lock-unavailable", text=LEAVING)
         if is_leaving(node.session.state, node.session.me.nodeid)

@@ -10,7 +10,6 @@ from standfast.cluster.state import ClusterState, TokenBlock
 from standfast.cluster.store.durable_store import TOKENS, StoredRecord, get_record
 from standfast.cluster.store.store_replication import write_record
 from standfast.ids import NodeId
-from standfast.wire.protocol_versions import LOCKS_SINCE
 
 BLOCK_TOKENS = 1_000_000  # with Unix time as the block number, tokens stay below 2**53
 
@@ -33,8 +32,6 @@ LockFact = LockUseReported | TokensRequested
 
 def apply_lock_fact(state: ClusterState, fact: LockFact, sender: NodeId) -> ClusterState:
     """Apply a member's report. The clock keeps tokens rising even if every stored copy of the last block was lost."""
-    if state.protocol < LOCKS_SINCE:
-        return state
     if isinstance(fact, LockUseReported):
         members = (replace(m, uses_locks=fact.in_use) if m.nodeid == sender else m for m in state.members)
         return replace(state, members=tuple(members))

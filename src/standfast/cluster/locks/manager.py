@@ -17,12 +17,11 @@ from standfast.cluster.locks.table import Claim, LockMessage, LockTable, MasterT
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_effects import Send
 from standfast.cluster.participant_events import LockUseChanged
-from standfast.cluster.replication.replica import find_common_protocol, has_epoch_begun
+from standfast.cluster.replication.replica import has_all_hellos, has_epoch_begun
 from standfast.cluster.state import ClusterState, TokenBlock
 from standfast.cluster.store.store_replication import is_store_durable
 from standfast.ids import NodeId
 from standfast.wire.control.protocol import Failure
-from standfast.wire.protocol_versions import LOCKS_SINCE
 
 CLAIMS_MAX = 256  # holders and waiters per node
 LEASE_MS = 100  # after a round trip through the log, the master takes free locks without one for this long
@@ -240,7 +239,7 @@ class LockManager:
         block = state.tokens
         token = max(self._last_token, block.number * BLOCK_TOKENS) + 1
         if block.view_id != self._view_id or token // BLOCK_TOKENS != block.number:
-            if self._exhausted != block and find_common_protocol(node.session) >= LOCKS_SINCE:
+            if self._exhausted != block and has_all_hellos(node.session):
                 self._exhausted = block
                 fact = TokensRequested(self._view_id, max((self._last_token, *(c.token for c in self.table))))
                 self._effects.append(
@@ -271,7 +270,7 @@ class LockManager:
         is_due = must_report or (self._unannounced and local_ms >= self._lease_until_ms)
         if self._is_sending or not (is_due or self._added or self._releasing or self._granted):
             return
-        if find_common_protocol(node.session) < LOCKS_SINCE:
+        if not has_all_hellos(node.session):  # a node is joining
             if not has_reported:
                 self._finish_releases(list(self._releasing.values()))
             return

@@ -29,7 +29,6 @@ from standfast.services.state.transitions import (
 )
 from standfast.wire.control.maintenance import Difference, DifferenceKind, describe_omitted_node
 from standfast.wire.health import AgentFailure
-from standfast.wire.protocol_versions import NODE_MAINTENANCE_SINCE, SUSPENSION_SINCE
 from standfast.wire.reasons import ReasonCode
 
 _ADOPTABLE = (ServiceState.STARTED, ServiceState.STOPPED, ServiceState.RECOVERING)
@@ -196,7 +195,7 @@ class SurveyComparison:
         if record.frozen:
             return record
         intent = Intent(goal=Goal.RECONFIGURE, origin=keeper)
-        if get_configured_name(name) != name and self._state.protocol >= SUSPENSION_SINCE:
+        if get_configured_name(name) != name:
             # Some agents can stop a crashed server only if the notification announces its restart.
             intent = Intent(goal=Goal.RESTART, origin=keeper, target=keeper)
         # An ordinary stop, so that the cleanup waits for the dependents.
@@ -261,7 +260,7 @@ class SurveyComparison:
             generation=record.generation + 1,
             intent=None,
             parked=False,
-            home=None if self._state.protocol >= NODE_MAINTENANCE_SINCE else record.home,
+            home=None,
             running_definition=0,
             transition_s=self._state.wall_s,
             because=ReasonCode.FOUND_AFTER_MAINTENANCE(),

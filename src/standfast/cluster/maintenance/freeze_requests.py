@@ -20,7 +20,6 @@ from standfast.services.state.proposal import Answer, ServiceRequest, answer_req
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import select_by_prefix
 from standfast.wire.operations import Code, Operation
-from standfast.wire.protocol_versions import NODE_MAINTENANCE_SINCE, SUSPENSION_SINCE
 from standfast.wire.reasons import Reason, ReasonCode
 
 FREEZE_OPERATIONS = (Operation.FREEZE, Operation.UNFREEZE)
@@ -42,8 +41,8 @@ def find_scope(state: ClusterState, request: OperatorRequest) -> FreezeScope | N
     """Return the scope of a request, or None if it is not one of those described above."""
     if not isinstance(request, ServiceRequest) or request.operation not in FREEZE_OPERATIONS:
         return None
-    if state.protocol < SUSPENSION_SINCE or request.results or request.for_whole_clone:
-        return None  # under an earlier protocol, the scheduler divides it into steps
+    if request.results or request.for_whole_clone:
+        return None
     name, is_freeze = get_configured_name(request.service), request.operation is Operation.FREEZE
     own, instances = state.service(request.service), list_clone_instances(state, name)
     instances = [r for r in instances if not r.removed or (r.frozen and not is_freeze)]
@@ -104,11 +103,9 @@ def _omit_held_instances(state: ClusterState, scope: FreezeScope) -> FreezeScope
 
 def needs_survey(state: ClusterState, record: ServiceRecord) -> bool:
     """Return True for a frozen instance that the nodes must probe before it is unfrozen."""
-    if not record.frozen or state.protocol < SUSPENSION_SINCE:
+    if not record.frozen:
         return False
-    if state.protocol >= NODE_MAINTENANCE_SINCE:
-        return record.name in index_instances(state.config)
-    return has_roles_or_fences(state, record.name)
+    return record.name in index_instances(state.config)
 
 
 def has_roles_or_fences(state: ClusterState, name: ServiceName) -> bool:

@@ -8,7 +8,7 @@ from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.maintenance.withdrawal import iter_withdrawals
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.participant_effects import ResumeServices, SuspendServices
-from standfast.cluster.replication.replica import Identity, Session, find_common_protocol
+from standfast.cluster.replication.replica import Identity, Session
 from standfast.cluster.state import ClusterState
 from standfast.conf.checks.stack_restart import describe_stack_dependency
 from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
@@ -17,7 +17,6 @@ from standfast.ids import ServiceName
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.work.reconcile import Phase
 from standfast.wire.control.maintenance import Maintenance
-from standfast.wire.protocol_versions import SUSPENSION_SINCE
 
 _IDLE = (Phase.STOPPED, Phase.RUNNING, Phase.UNCLEAN, Phase.BROKEN)
 
@@ -73,11 +72,7 @@ def list_unstopped_frozen(session: Session, own_work: NodeWork) -> list[ServiceN
 def report_withdrawals(session: Session, own_work: NodeWork) -> tuple[Observation, ...]:
     """Return the reports that end this node's requests whose commands are gone."""
     state, me = session.state, session.me
-    if (
-        state is None
-        or not state.requests
-        or min(state.protocol, find_common_protocol(session)) < SUSPENSION_SINCE
-    ):
+    if state is None or not state.requests:
         return ()
     facts = iter_withdrawals(state, me.nodeid, own_work.asked)
     return tuple(Observation(incarnation=me.incarnation, fact=fact) for fact in facts)

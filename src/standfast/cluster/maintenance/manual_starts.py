@@ -22,7 +22,6 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.instance_index import resolve_instance_definitions
 from standfast.services.state.handover import diff_service_resources
 from standfast.services.state.record import ServiceRecord
-from standfast.wire.protocol_versions import MANUAL_STARTS_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 SEARCH_KEY_PREFIX = "search "  # marks the surveys of this module, after which nothing is adopted or stopped
@@ -82,14 +81,14 @@ def describe_manual_start(state: ClusterState, request: OperatorRequest) -> Reas
 
 def list_possible_manual_starts(state: ClusterState | None, nodeid: NodeId) -> list[ServiceName]:
     """Return the instances that may be running on a node because of a freeze, although they are not assigned to it."""
-    if state is None or state.protocol < MANUAL_STARTS_SINCE or state.maintenance is not None:
+    if state is None or state.maintenance is not None:
         return []
     return list(dict(_iter_candidates(state, nodeid)))
 
 
 def list_recipients(state: ClusterState, record: ServiceRecord) -> list[ServiceRecord]:
     """Return the instances that wait for a resource of a frozen one. Only their probes can still find that resource."""
-    if state.protocol < MANUAL_STARTS_SINCE or not (record.frozen and record.leftovers):
+    if not (record.frozen and record.leftovers):
         return []
     return [other for other in state.services if record.name in other.takes_from and not other.removed]
 
@@ -118,7 +117,7 @@ def _index_searched(
     state: ClusterState, request: OperatorRequest, nodeid: NodeId
 ) -> dict[ServiceName, ServiceName]:
     """Return the instances that a node must probe for a request, each with the frozen one that it may reveal."""
-    if state.protocol < MANUAL_STARTS_SINCE or state.maintenance is not None:
+    if state.maintenance is not None:
         return {}
     match request:
         case LeaveRequest(asked_by=leaving) | RemovalRequest(nodeid=leaving) if leaving == nodeid:

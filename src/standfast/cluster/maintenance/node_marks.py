@@ -1,6 +1,6 @@
 """Which nodes are in maintenance, and which instances their maintenance keeps frozen.
 
-The state is stored as a mark, a standby and freezes, so a member of an earlier release leaves the node alone too.
+The state is stored as a mark, a standby and freezes.
 """
 
 from standfast.cluster.attributes.values import build_stored_record
@@ -11,7 +11,6 @@ from standfast.conf.instances import get_configured_name
 from standfast.ids import NodeId
 from standfast.services.state.record import ServiceRecord
 from standfast.wire.node_maintenance import MaintenanceMark, build_maintenance_write, parse_mark
-from standfast.wire.protocol_versions import NODE_MAINTENANCE_SINCE
 
 
 def read_mark(state: ClusterState, nodeid: NodeId) -> MaintenanceMark | None:
@@ -28,8 +27,6 @@ def write_mark(state: ClusterState, nodeid: NodeId, mark: MaintenanceMark | None
 
 def list_active_marks(state: ClusterState) -> dict[NodeId, MaintenanceMark]:
     """Return the mark of each node whose maintenance the cluster enforces."""
-    if state.protocol < NODE_MAINTENANCE_SINCE:
-        return {}
     return {drained.nodeid: mark for drained in state.drained if (mark := read_mark(state, drained.nodeid))}
 
 

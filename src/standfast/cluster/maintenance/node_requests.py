@@ -32,7 +32,6 @@ from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import ServiceRecord, get_migration_target
 from standfast.wire.node_maintenance import MaintenanceMark
 from standfast.wire.operations import Code, Operation
-from standfast.wire.protocol_versions import MANUAL_STARTS_SINCE, OWN_FREEZES_SINCE
 from standfast.wire.reasons import ReasonCode
 
 
@@ -123,16 +122,14 @@ def _list_frozen(state: ClusterState, nodeid: NodeId) -> list[ServiceName]:
     if mark is None:
         return []
     frozen = [record for record in state.services if record.frozen]
-    named = mark.services if state.protocol >= MANUAL_STARTS_SINCE else frozenset()  # on whichever node
     # A service that had stopped before the maintenance began was frozen by an operator, wherever it last ran.
-    counts_last_owner = state.protocol < OWN_FREEZES_SINCE
     own = [
         r
         for r in frozen
-        if nodeid == (r.owner or r.pinned_to or (r.last_owner if counts_last_owner else None))
+        if nodeid == (r.owner or r.pinned_to)
         or (r.owner is None and is_marked(r, mark))
-        or r.name in named
-        or get_configured_name(r.name) in named
+        or r.name in mark.services  # on whichever node
+        or get_configured_name(r.name) in mark.services
     ]
     return _name_subjects(own, frozen)
 

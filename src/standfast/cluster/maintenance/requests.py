@@ -58,7 +58,6 @@ from standfast.services.state.record import ServiceRecord, ServiceState, is_gues
 from standfast.services.state.restart_needed import resolve_definitions
 from standfast.wire.control.maintenance import Maintenance, MaintenanceAction, describe_exit_obstacle
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import MANUAL_STARTS_SINCE
 from standfast.wire.reasons import ReasonCode
 
 
@@ -170,8 +169,6 @@ def find_due_request(state: ClusterState) -> OperatorRequest | None:
             scope.request.id == surveyed if scope.probed else not awaits_operation(state, scope)
         ):
             return scope.request
-    if state.protocol < MANUAL_STARTS_SINCE:
-        return None
     removals = (r for r in state.requests if isinstance(r, RemovalRequest))
     return next((removal for removal in removals if not list_unsearched_nodes(state, removal)), None)
 

@@ -21,7 +21,6 @@ from standfast.ids import NodeId
 from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.control.replicas import ReplicaAction
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import MANUAL_STARTS_SINCE, PROVISIONAL_FORCE_SINCE, SUSPENSION_SINCE
 from standfast.wire.reasons import ReasonCode
 
 # These begin the IDs of requests that the cluster makes itself, and that therefore have no command.
@@ -57,8 +56,6 @@ def iter_withdrawals(
 
 def find_orphaned_request(state: ClusterState) -> OperatorRequest | None:
     """Return a request whose daemon is gone, and so cannot withdraw it. A leave counts while it waits for a probe."""
-    if state.protocol < SUSPENSION_SINCE:
-        return None
     present = {member.nodeid for member in state.members if member.status is not MemberStatus.AWAY}
     orphans = (
         r
@@ -66,14 +63,11 @@ def find_orphaned_request(state: ClusterState) -> OperatorRequest | None:
         if r.asked_by not in present
         and (ends_with_command(r) or (isinstance(r, LeaveRequest) and list_unsearched_nodes(state, r)))
     )
-    since: dict[type, int] = {RemovalRequest: MANUAL_STARTS_SINCE, ReplicaRequest: PROVISIONAL_FORCE_SINCE}
-    return next((r for r in orphans if state.protocol >= since.get(type(r), SUSPENSION_SINCE)), None)
+    return next(orphans, None)
 
 
 def withdraw_request(state: ClusterState, request_id: str) -> ClusterState:
     """Fail a request and its steps, unless it has ended meanwhile. Part of `apply`."""
-    if state.protocol < SUSPENSION_SINCE:
-        return state
     steps = [r.id for r in state.requests if isinstance(r, ServiceRequest) and r.parent == request_id]
     text = ReasonCode.TEXT(text="its command ended or lost its daemon before the request was carried out")
     for withdrawn_id in (request_id, *steps):

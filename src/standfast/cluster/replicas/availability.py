@@ -13,7 +13,6 @@ from standfast.conf.policy_model import ReplicationPolicy
 from standfast.ids import NodeId, ServiceName
 from standfast.services.clones.standby_condition import StandbyCondition
 from standfast.wire.control.objections import Objection
-from standfast.wire.protocol_versions import RENAMED_RECORDS_SINCE, REPLICA_CONDITIONS_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 from standfast.wire.replica_agent import ConditionKind, ReplicaState
 from standfast.wire.replica_stalls import describe_stall
@@ -84,17 +83,14 @@ def list_replica_objections(state: ClusterState, nodeid: NodeId) -> Iterator[Obj
             yield Objection(view.name, 'with replication="strict", writes would block without its copy')
 
 
-def list_irreplaceable_nodes(
-    state: ClusterState, name: ServiceName, kept: Collection[str], *, is_renamed: bool
-) -> list[str]:
+def list_irreplaceable_nodes(state: ClusterState, name: ServiceName, kept: Collection[str]) -> list[str]:
     """Return the nodes outside `kept` without which a comparison of the copies could miss acknowledged writes.
 
-    Copies are compared if the record is, or later becomes, unverified or lost. With a member of an earlier release,
-    a rename discards it. A forced promotion is the way to give up such a node's copy.
+    Copies are compared if the record is, or later becomes, unverified or lost.
+    A forced promotion is the way to give up such a node's copy.
     """
     view, replicas = CloneView(state, name), state.replicas[name]
     record, reports = replicas.record, {node: fact.report for node, fact in replicas.reports.items()}
-    loses_record = is_renamed and state.protocol < RENAMED_RECORDS_SINCE
     is_synchronous = view.settings.policy is not ReplicationPolicy.ASYNC
     empty = {node for node, report in reports.items() if report.state is ReplicaState.EMPTY}
     needed: list[str] = []
@@ -115,8 +111,8 @@ def list_irreplaceable_nodes(
             )
         ]
         if record.primary not in intact and not has_enough_standbys(record, intact):
-            needed += (copy.node for copy in recorded if loses_record or copy.node in view.nodes)
-    if state.ballot.table.arbiter and not loses_record and empty.issuperset(set(kept) & set(view.nodes)):
+            needed += (copy.node for copy in recorded if copy.node in view.nodes)
+    if state.ballot.table.arbiter and empty.issuperset(set(kept) & set(view.nodes)):
         # No copy is left to force, and a restore is refused until the absent nodes have been removed.
         needed = [node for node in needed if node in view.copies]
     return [node for node in needed if node not in kept]
@@ -131,7 +127,7 @@ def _iter_serving_clones(state: ClusterState) -> Iterator[tuple[CloneView, Repli
 def _assess_barrier(state: ClusterState, name: ServiceName, node: str) -> StandbyCondition | None:
     """Return UNKNOWN for a standby that the primary has begun to use, until the barrier lets it take over."""
     record, reports = state.replicas[name].record, state.replicas[name].reports
-    if state.protocol < REPLICA_CONDITIONS_SINCE or record is None or record.primary.node not in reports:
+    if record is None or record.primary.node not in reports:
         return None
     own = reports[record.primary.node].report
     can_pass = own.state is ReplicaState.PRIMARY and len(record.wait_for) >= record.wait_count

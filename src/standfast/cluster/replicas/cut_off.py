@@ -17,7 +17,6 @@ from standfast.cluster.services.endpoints import judge_endpoints
 from standfast.cluster.state import ClusterState
 from standfast.services.dependencies import build_dependency_graph
 from standfast.wire.endpoints import EndpointCondition
-from standfast.wire.protocol_versions import CUT_OFF_PRIMARY_SINCE
 from standfast.wire.replica_agent import ReplicaState
 
 
@@ -28,7 +27,7 @@ def is_primary_cut_off(state: ClusterState, view: CloneView) -> bool:
     """
     replicas = state.replicas[view.name]
     record, own = replicas.record, replicas.reports.get(view.owner or "")
-    if state.protocol < CUT_OFF_PRIMARY_SINCE or record is None or view.role is None or view.is_promoting:
+    if record is None or view.role is None or view.is_promoting:
         return False
     if not view.is_promoted or own is None:
         return replicas.is_cut_off

@@ -14,7 +14,6 @@ from standfast.cluster.replicas.replica_set import Electorate, ReplicaSet, Repli
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.store_replication import is_store_durable, list_store_writers
 from standfast.ids import NodeId, ServiceName
-from standfast.wire.protocol_versions import MAJORITY_VERSIONS_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
@@ -66,7 +65,7 @@ def is_record_durable(state: ClusterState, replicas: ReplicaSet) -> bool:
 
 def are_majorities_ordered(state: ClusterState) -> bool:
     """Return True if a majority's epoch and reserved offset outrank the records of all absent nodes."""
-    return state.protocol >= MAJORITY_VERSIONS_SINCE and not state.ballot.table.arbiter
+    return not state.ballot.table.arbiter
 
 
 def update_electorates(

@@ -21,14 +21,13 @@ from standfast.cluster.state import ClusterState, finish_request
 from standfast.ids import ServiceName
 from standfast.wire.control.replicas import ReplicaAction
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import PROVISIONAL_FORCE_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
 def has_force_lapsed(state: ClusterState, name: ServiceName) -> bool:
     """Return True if the record comes from a force whose request has ended, and whose copy was not seen promoted."""
     record = state.replicas[name].record
-    if state.protocol < PROVISIONAL_FORCE_SINCE or record is None or not record.is_provisional:
+    if record is None or not record.is_provisional:
         return False
     return all(_get_copy(request) != record.primary for request in _iter_pending_forces(state, name))
 
@@ -50,8 +49,6 @@ def is_promotion_abandoned(state: ClusterState, view: CloneView) -> bool:
 
 def finish_forces(state: ClusterState, view: CloneView) -> ClusterState:
     """End each pending force whose promotion has begun, or has become impossible."""
-    if state.protocol < PROVISIONAL_FORCE_SINCE:
-        return state
     for request in _iter_pending_forces(state, view.name):
         if _has_promotion_begun(state, view):  # perhaps of another copy that contains the chosen one's log
             state = finish_request(state, request.id, Code.SUCCESS)

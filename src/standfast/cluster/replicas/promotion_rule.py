@@ -37,7 +37,6 @@ from collections.abc import Collection, Iterable, Mapping
 from msgspec import Struct
 
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicationRecord
-from standfast.wire.protocol_versions import ABSENT_COPIES_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
 
@@ -108,16 +107,14 @@ def elect_without_fencing(record: ReplicationRecord, reports: Reports) -> Electi
     )
 
 
-def elect_by_comparison(
-    nodes: Collection[str], reports: Reports, protocol: int = ABSENT_COPIES_SINCE
-) -> Election:
+def elect_by_comparison(nodes: Collection[str], reports: Reports) -> Election:
     """Apply the rule without a usable record: all copies must answer, and one must contain all the others."""
     with_data = [node for node in nodes if node not in reports or reports[node].state not in _WITHOUT_DATA]
     if missing := [
         node for node in with_data if node not in reports or not has_final_position(reports[node])
     ]:
         # A copy that has answered may lack a position only because its peer is absent.
-        absent = [node for node in missing if node not in reports and protocol >= ABSENT_COPIES_SINCE]
+        absent = [node for node in missing if node not in reports]
         return Election((), ReasonCode.REPLICA_AWAITS_ALL(nodes=join_nodes(absent or missing)))
     return (
         _select_most_advanced(reports, with_data) if with_data else Election((), ReasonCode.REPLICA_NO_DATA())

@@ -22,7 +22,6 @@ from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import OFFSET, REPLICATION, get_record, put_record
 from standfast.cluster.store.renamed_services import list_unfinished_renames
 from standfast.ids import ServiceName
-from standfast.wire.protocol_versions import RENAMED_RECORDS_SINCE
 
 
 def find_record_heir(state: ClusterState, name: ServiceName) -> ServiceName | None:
@@ -30,8 +29,6 @@ def find_record_heir(state: ClusterState, name: ServiceName) -> ServiceName | No
 
     That can be the old name, if the cluster has restarted before the new cluster.conf was written.
     """
-    if state.protocol < RENAMED_RECORDS_SINCE:
-        return None
     renames = list_unfinished_renames(state)
     other = renames.get(name) or next((old for old, new in renames.items() if new == name), None)
     if other is None or other not in index_replicated_clones(state.config):

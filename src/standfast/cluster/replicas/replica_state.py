@@ -62,13 +62,6 @@ from standfast.cluster.store.store_replication import write_record
 from standfast.conf.policy_model import ReplicationPolicy
 from standfast.ids import NodeId, ServiceName
 from standfast.services.state.record import Goal
-from standfast.wire.protocol_versions import (
-    MANUAL_PROMOTIONS_SINCE,
-    ORPHANED_RECORDS_SINCE,
-    PROVEN_COPIES_SINCE,
-    PROVISIONAL_FORCE_SINCE,
-    REPLICA_CONDITIONS_SINCE,
-)
 from standfast.wire.reasons import NO_REASON, ReasonCode
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
 
@@ -77,9 +70,7 @@ def update_replica_sets(state: ClusterState, joiners: Collection[Joiner] = ()) -
     """Bring all replica sets up to date after a log entry."""
     clones = index_replicated_clones(state.config)
     known = set(state.replicas)
-    if (
-        joiners and state.protocol >= ORPHANED_RECORDS_SINCE
-    ):  # cluster.conf may have changed while they were off
+    if joiners:  # cluster.conf may have changed while they were off
         known.update(
             ServiceName(record.name) for record in select_kind(state.store, REPLICATION) if record.value
         )
@@ -95,8 +86,7 @@ def update_replica_sets(state: ClusterState, joiners: Collection[Joiner] = ()) -
             state = load_record(state, name, joiners)
         state = reserve_offset(state, name)
         view = CloneView(state, name)
-        if state.protocol >= PROVEN_COPIES_SINCE:
-            state = put_replica_set(state, name, _remember_async_commits(state.replicas[name]))
+        state = put_replica_set(state, name, _remember_async_commits(state.replicas[name]))
         state = put_replica_set(state, name, _drop_obsolete_entries(state.replicas[name], view))
         if (is_cut_off := is_primary_cut_off(state, view)) != state.replicas[name].is_cut_off:
             state = put_replica_set(state, name, replace(state.replicas[name], is_cut_off=is_cut_off))
@@ -224,12 +214,10 @@ def _follow_serving_primary(
     """Return the record with the primary's last report, and with the standbys for which its commits should wait."""
     replicas = state.replicas[view.name]
     reports = view.select_current_reports(replicas)
-    if state.protocol >= PROVISIONAL_FORCE_SINCE:
-        record = replace(record, is_provisional=False)
+    record = replace(record, is_provisional=False)
     if record.primary.node in reports:
         record = record_changes.apply_primary_report(record, replicas.reports[record.primary.node])
-        if state.protocol >= MANUAL_PROMOTIONS_SINCE:
-            record = record_changes.record_branch(record, reports[record.primary.node])
+        record = record_changes.record_branch(record, reports[record.primary.node])
     selected = record_changes.select_standbys(record, replicas.reports, view.running, view.settings)
     selected = [copy for copy in selected if copy not in replicas.discards]
     selected = omit_unpromotable_standbys(selected, replicas.reports, view.settings)
@@ -259,12 +247,10 @@ def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
         return replace(replicas, scores=_score_for_switchover(replicas, view), obstacle=NO_REASON)
     election, record = hold_election(state, replicas, view), replicas.record
     forced = find_forced_copy(state, view.name)
-    fastest: Collection[str] = election.candidates
-    if state.protocol >= REPLICA_CONDITIONS_SINCE:
-        reports = view.select_current_reports(replicas)
-        fastest = select_fastest_candidates(fastest, reports, view.settings.max_lag)
-        fastest = [node for node in fastest if node not in view.settings.nosync] or fastest
-        fastest = select_slot_holders(fastest, reports, record.primary.node if record else "")
+    reports = view.select_current_reports(replicas)
+    fastest: Collection[str] = select_fastest_candidates(election.candidates, reports, view.settings.max_lag)
+    fastest = [node for node in fastest if node not in view.settings.nosync] or fastest
+    fastest = select_slot_holders(fastest, reports, record.primary.node if record else "")
     scores = {node: int(node in fastest) for node in election.candidates}
     if forced and forced.node in scores:
         scores[forced.node] = 2
@@ -296,7 +282,7 @@ def hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) ->
         state, view.name
     )
     if record is None or is_compared:
-        election = elect_by_comparison(_list_compared_nodes(state, replicas, view), reports, state.protocol)
+        election = elect_by_comparison(_list_compared_nodes(state, replicas, view), reports)
     elif replicas.is_cut_off:
         election = elect_after_cut_off(record, reports, requires_quorum=view.requires_quorum)
     elif view.requires_quorum:
@@ -304,18 +290,14 @@ def hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) ->
     else:
         accepts_loss = view.settings.policy is ReplicationPolicy.ASYNC and record.primary.node not in expected
         election = elect_by_record(record, reports, accepts_loss=accepts_loss and not silent)
-    if (
-        record
-        and state.protocol >= PROVEN_COPIES_SINCE
-        and view.settings.policy is not ReplicationPolicy.ASYNC
-    ):
+    if record and view.settings.policy is not ReplicationPolicy.ASYNC:
         narrow = require_recorded_data if is_compared else exclude_unproven_logs
         election = narrow(election, record, reports)
     if election.obstacle and expected:
         return Election((), ReasonCode.REPLICA_AWAITS_POSITIONS(nodes=join_nodes(expected)))
     if election.candidates and is_reservation_pending(state, view.name):
         return Election((), RESERVATION_PENDING)
-    if record and state.protocol >= MANUAL_PROMOTIONS_SINCE:
+    if record:
         return respect_manual_promotions(election, record, reports)
     return election
 

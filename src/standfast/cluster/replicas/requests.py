@@ -18,7 +18,6 @@ from standfast.cluster.state import ClusterState, finish_request
 from standfast.ids import ServiceName
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction, get_base_identity
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import PROVISIONAL_FORCE_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 from standfast.wire.replica_agent import ReplicaState
 
@@ -38,11 +37,8 @@ def apply_replica_request(state: ClusterState, request: ReplicaRequest) -> Clust
         state = store_record(state, name, record, overrides=True)
     else:
         record = begin_term(replicas.record, copy, replicas.reports[copy.node].report.identity)
-        state = store_record(
-            state, name, replace(record, is_forced=True, is_provisional=True), overrides=True
-        )
-        if state.protocol >= PROVISIONAL_FORCE_SINCE:
-            return state  # `finish_forces` ends the request
+        forced = replace(record, is_forced=True, is_provisional=True)
+        return store_record(state, name, forced, overrides=True)  # `finish_forces` ends the request
     return finish_request(state, request.id, Code.SUCCESS)
 
 

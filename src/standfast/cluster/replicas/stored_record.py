@@ -54,7 +54,6 @@ from standfast.cluster.replicas.electorates import (
     update_electorates,
 )
 from standfast.cluster.replicas.replica_set import ReplicaSet, ReplicationRecord
-from standfast.cluster.replication.releases import encode_for_protocol
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import (
     OFFSET,
@@ -68,8 +67,8 @@ from standfast.cluster.store.durable_store import (
     put_record,
 )
 from standfast.cluster.store.store_replication import write_record_if_changed
+from standfast.cluster.store.stored_text import encode_stored_text
 from standfast.ids import NodeId, ServiceName
-from standfast.wire.protocol_versions import CLONES_SINCE, MAJORITY_VERSIONS_SINCE, PROVISIONAL_FORCE_SINCE
 from standfast.wire.reasons import ReasonCode
 
 RESERVATION_PENDING = ReasonCode.TEXT(
@@ -110,10 +109,7 @@ def store_record(
     offset = max(record.epoch_offset, last.epoch - state.epoch, _get_reserved_offset(state, name), clock)
     record = update_electorates(state, name, update_deposed_nodes(state, name, record))
     record = replace(record, revision=record.revision + 1, epoch_offset=offset)
-    if state.protocol < PROVISIONAL_FORCE_SINCE:  # a member that lacks the field must store the same text
-        record = replace(record, is_provisional=False)
-    text = encode_for_protocol(record, CLONES_SINCE, lossless=True).decode()  # the same in every release
-    stored = StoredRecord(REPLICATION, name, permanent=text)
+    stored = StoredRecord(REPLICATION, name, permanent=encode_stored_text(record))
     store = put_record(state.store, stored, RecordVersion(state.epoch + offset))
     replicas = replace(
         state.replicas[name],
@@ -192,8 +188,7 @@ def _needs_reservation(state: ClusterState, name: ServiceName) -> bool:
 
 
 def _get_reserved_offset(state: ClusterState, name: ServiceName) -> int:
-    offset = decode_value(get_record(state.store, OFFSET, name), int) or 0
-    return offset if state.protocol >= MAJORITY_VERSIONS_SINCE else 0
+    return decode_value(get_record(state.store, OFFSET, name), int) or 0
 
 
 def _may_be_outranked(state: ClusterState, name: ServiceName) -> bool:

@@ -19,9 +19,9 @@ from standfast.cluster.entry import (
     Snapshot,
 )
 from standfast.cluster.locks.table import LockMessage
-from standfast.cluster.proposal import Evict, Kill, Refuse
+from standfast.cluster.proposal import Evict, Kill, Refuse, Tick
 from standfast.cluster.replicas.replica_state import update_replica_sets
-from standfast.cluster.replication.feature_level import find_stored_feature_level
+from standfast.cluster.replication.feature_level import find_config_feature_level
 from standfast.cluster.replication.ledger_sharing_entries import LedgerPage, LedgerRequested
 from standfast.cluster.replication.query_entries import (
     ClockReported,
@@ -48,6 +48,7 @@ from standfast.cluster.state import ClusterState
 from standfast.cluster.store.stored_decisions import merge_joiner_stores, record_changes
 from standfast.ids import NodeId
 from standfast.membership.view import View
+from standfast.wire.protocol_versions import CLUSTER_TOO_OLD, PREVIOUS_RELEASE, PROTOCOL_VERSION_MIN
 
 CHECKPOINT_ENTRIES = 64  # the number of entries between two state digests
 CHECKPOINTS_KEPT = 8
@@ -136,12 +137,14 @@ def _count_unreadable_per_protocol(counts: tuple[int, ...], entry: Entry) -> tup
         case Observation():
             since = get_min_protocol_for_type(entry.fact)
         case Decision():
-            since = max(map(get_min_protocol_for_type, entry.proposals), default=1)
+            since = max(map(get_min_protocol_for_type, entry.proposals), default=PROTOCOL_VERSION_MIN)
         case Request():
             since = get_min_protocol_for_type(entry.request)
         case _:
             since = get_min_protocol_for_type(entry)
-    return counts if since == 1 else tuple(map(sum, zip_longest(counts, (1,) * (since - 1), fillvalue=0)))
+    if since == PROTOCOL_VERSION_MIN:
+        return counts
+    return tuple(map(sum, zip_longest(counts, (1,) * (since - 1), fillvalue=0)))
 
 
 def create_resync_entries(session: Session) -> tuple[Session, tuple[Entry, ...]]:
@@ -168,10 +171,14 @@ def _mark_unsynced(session: Session, sender: NodeId) -> Session:
 
 
 def _handle_expulsions(session: Session, entry: Entry) -> Session:
-    """Process the Kill, Refuse and Evict proposals of a decision. They apply even to a node that is not synced."""
+    """Process the proposals of a decision that expel a node. They apply even to a node that is not synced."""
     if not isinstance(entry, Decision) or session.view is None or entry.view_id != session.view.view_id:
         return session
     for proposal in entry.proposals:
+        if isinstance(proposal, Tick) and 0 < proposal.protocol < PROTOCOL_VERSION_MIN:
+            # A coordinator of the previous release admits an older node, whose rules this release lacks.
+            text = f"a node with a release before {PREVIOUS_RELEASE} is joining; upgrade that node, then start this one"
+            session = replace(session, refused=text)
         if isinstance(proposal, Kill) and proposal.incarnation == session.me.incarnation:
             session = replace(session, killed=str(proposal.because))
         if isinstance(proposal, (Refuse, Evict)):
@@ -191,9 +198,11 @@ def _handle_expulsions(session: Session, entry: Entry) -> Session:
 
 
 def _explain_refusal(session: Session, text: str) -> str:
-    """Add the feature that keeps this node out of a cluster with an earlier release, which cannot name it."""
-    required = find_stored_feature_level(session.config, session.store)
-    if not required.reason or all(hello.protocol >= required.level for hello in session.hellos):
+    """Add what keeps this node out of a cluster with an earlier release, which cannot name it."""
+    if any(hello.protocol < PROTOCOL_VERSION_MIN for hello in session.hellos):
+        return f"{text}; {CLUSTER_TOO_OLD}"
+    required = find_config_feature_level(session.config)
+    if all(hello.protocol >= required.level for hello in session.hellos):
         return text
     return f"{text}; on this node {required.reason}, so undo that or upgrade the other nodes first"
 
@@ -214,9 +223,12 @@ def _handle_snapshot(session: Session, sender: NodeId, snapshot: Snapshot, local
 
 def _install_snapshot(session: Session, snapshot: Snapshot, local_ms: int) -> Session:
     """Adopt a snapshot's state and apply the buffered entries that follow its log position."""
-    required = find_stored_feature_level(session.config, session.store)
+    required = find_config_feature_level(session.config)
     protocol = min(snapshot.state.protocol, *(joiner.protocol for joiner in snapshot.joiners))
-    if protocol < required.level:  # earlier releases do not check `protocol_min` when they found a cluster
+    # A founder ignores a `protocol_min` above its own version.
+    if protocol < PROTOCOL_VERSION_MIN:
+        return replace(session, refused=CLUSTER_TOO_OLD)
+    if protocol < required.level:
         text = (
             f"the cluster speaks protocol version {protocol}, but this node requires version {required.level}"
         )

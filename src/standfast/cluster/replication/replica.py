@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.entry import Checkpoint, Entry, Hello, Joiner, Lineage, SplitSummary
 from standfast.cluster.replication.epoch import Epoch
-from standfast.cluster.replication.feature_level import find_required_feature_level, find_stored_feature_level
+from standfast.cluster.replication.feature_level import find_config_feature_level, find_required_feature_level
 from standfast.cluster.replication.two_node_merge import summarize_split
 from standfast.cluster.services.scheduler_input import SchedulerContextCache
 from standfast.cluster.state import (
@@ -28,6 +28,7 @@ from standfast.membership.quorum import Ballot, count_electorate_votes
 from standfast.membership.view import View
 from standfast.membership.votes import allows_minority_quorum, build_vote_table
 from standfast.wire.attributes import NodeAttribute
+from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
 
 
 class Identity(Struct, frozen=True, kw_only=True):
@@ -146,9 +147,7 @@ def build_hello(session: Session) -> Hello:
     me, state = session.me, session.state
     lineage = None if state is None else Lineage(state.current_epoch, state.index, digest(state))
     required = (
-        find_stored_feature_level(session.config, session.store)
-        if state is None
-        else find_required_feature_level(state)
+        find_config_feature_level(session.config) if state is None else find_required_feature_level(state)
     )
     owned = [] if state is None else [record.name for record in state.services if record.owner == me.nodeid]
     return Hello(
@@ -189,8 +188,17 @@ def _summarize_own_split(session: Session, state: ClusterState) -> SplitSummary 
     return summarize_split(state, me.nodeid, now_ms, inherits=me.inherits, connected_for_ms=connected_for_ms)
 
 
+def has_all_hellos(session: Session) -> bool:
+    """Return True if this node has a Hello from every node in the view. That of a refused node does not count."""
+    members = () if session.view is None else session.view.members
+    return bool(members) and {hello.nodeid for hello in session.hellos}.issuperset(members)
+
+
 def find_common_protocol(session: Session) -> int:
-    """Return the highest protocol version that all nodes in the view support, or 1 while a Hello is missing."""
+    """Return the highest protocol version that every node in the view supports, if it can become a member.
+
+    While a Hello is missing, that is the oldest version that the cluster admits.
+    """
     members = () if session.view is None else session.view.members
     hello_count, lowest = 0, 0
     for hello in session.hellos:  # at most one per node; a plain loop, because this runs at every step
@@ -198,7 +206,7 @@ def find_common_protocol(session: Session) -> int:
             hello_count += 1
             if hello_count == 1 or hello.protocol < lowest:
                 lowest = hello.protocol
-    return lowest if hello_count and hello_count == len(members) else 1
+    return max(lowest, PROTOCOL_VERSION_MIN) if hello_count == len(members) else PROTOCOL_VERSION_MIN
 
 
 def compute_compatible_log_position(

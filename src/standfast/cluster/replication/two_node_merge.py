@@ -60,7 +60,6 @@ from standfast.services.instance_index import index_instances
 from standfast.services.state import transitions
 from standfast.services.state.record import ServiceRecord, ServiceState, add_possible_host
 from standfast.services.state.sorted_records import upsert_record
-from standfast.wire.protocol_versions import LONE_NODE_SINCE, REQUIRES_QUORUM_SINCE
 from standfast.wire.reasons import ReasonCode
 
 NEWCOMER_MS_MAX = 600_000  # a node that has run alone for this long may have clients of its own
@@ -157,7 +156,7 @@ def return_released_services(
     `running` is its inventory, which has been merged. The node that took such a service over stops its instance,
     unless its own dependents need it there, or an operator's request concerns it.
     """
-    if state.protocol < REQUIRES_QUORUM_SINCE or not has_quorum_services(state.config):
+    if not has_quorum_services(state.config):
         return state
     needed = _list_needed_services(state, _list_started_instances(state, nodeid))
     for record in filter(None, map(state.service, sorted(running))):
@@ -213,7 +212,7 @@ def _is_left_to_peer(state: ClusterState, record: ServiceRecord, me: NodeId) -> 
 def _is_still_starting(state: ClusterState, record: ServiceRecord) -> bool:
     """Return True if the takeover of an ordinary service has not finished, for example because its address is in use."""
     service = index_instances(state.config).get(record.name)
-    if service is None or service.requires_fencing or service.clone or state.protocol < LONE_NODE_SINCE:
+    if service is None or service.requires_fencing or service.clone:
         return False
     return record.state is ServiceState.STARTING
 

@@ -14,7 +14,7 @@ from standfast.cluster.replication.replica import Session, get_quorum_votes
 from standfast.cluster.replication.two_node_merge import list_spared_instances, rank_by_clients
 from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.cluster.store.durable_store import REPLICATION, UNVERIFIED, merge_stores
-from standfast.cluster.store.restart_records import is_daemon_restart, list_founding_stores
+from standfast.cluster.store.restart_records import is_daemon_restart
 from standfast.cluster.store.stored_decisions import find_cleanly_stopped_nodes, restore_at_cluster_formation
 from standfast.cluster.store.stored_nodes import find_omitted_nodes, index_stored_nodes
 from standfast.ids import NodeId
@@ -24,14 +24,6 @@ from standfast.membership.quorum import (
     MembersChanged,
     apply_quorum_event,
     is_durable_majority,
-)
-from standfast.wire.protocol_versions import (
-    CONTENT_SINCE,
-    LONE_NODE_SINCE,
-    NEWCOMER_SINCE,
-    REQUIRES_QUORUM_SINCE,
-    SERVES_ALONE_SINCE,
-    SERVES_SINCE,
 )
 
 OPEN_WAIT_MS = 3_000  # the timeout for a member's Hello
@@ -72,7 +64,7 @@ def open_view(session: Session, nodes: frozenset[NodeId]) -> Session:
     latest = [(nodeid, lineage) for nodeid, lineage in with_state if lineage in sizes]
     if not latest:
         return _discard_state(session, "the latest cluster state was lost with the nodes that held it")
-    is_pair = all(h.two_node and h.protocol >= REQUIRES_QUORUM_SINCE for h in announced)
+    is_pair = all(h.two_node for h in announced)
     splits = {h.nodeid: h.split for h in announced if is_pair and h.split is not None}
     best = _choose_lineage(latest, sizes, announced, splits)
     winners = tuple(sorted(nodeid for nodeid, lineage in with_state if lineage == best))
@@ -105,16 +97,14 @@ def _choose_lineage(
     splits: dict[NodeId, SplitSummary],
 ) -> Lineage:
     """Return the lineage that continues. Every node of the view must choose the same one."""
-    ranks_maintenance = all(h.protocol >= LONE_NODE_SINCE for h in announced)
-    ranks_clients = all(h.protocol >= NEWCOMER_SINCE for h in announced)
     # If two partitions both continued, the one with the later view had a majority that was unaware of the other.
     _, best = max(
         latest,
         key=lambda pair: (
-            ranks_maintenance and splits.get(pair[0], SplitSummary()).is_in_maintenance,
+            splits.get(pair[0], SplitSummary()).is_in_maintenance,
             splits.get(pair[0], SplitSummary()).has_fenced_dependent,  # the loser then offers a newer file
             _rank_lineage_by_config_version(pair[1], announced),
-            rank_by_clients(pair[0], splits) if ranks_clients else (),
+            rank_by_clients(pair[0], splits),
             splits.get(pair[0], SplitSummary()).started,
             _has_services_to_keep(pair[1], announced),
             _has_more_than_copies(pair[1], announced),
@@ -165,7 +155,7 @@ def create_founding_snapshot(session: Session, wall_s: int) -> Snapshot | None:
         # The engine also counts daemons of other clusters, which know nothing of this cluster's decisions.
         return None
     admitted = [h for h in own if _can_accept_snapshot(h)]
-    stores = list_founding_stores(own)
+    stores = [hello.store for hello in own]
     state = create_initial_state(
         session.config,
         session.document,
@@ -216,14 +206,13 @@ def choose_founder(session: Session) -> NodeId | None:
     capable = _select_compatible_nodes(hellos)
     if any(h.arbiter or 2 * sum(other.votes for other in capable) > h.votes_total for h in capable):
         hellos = capable
-    compares = all(h.protocol >= CONTENT_SINCE for h in hellos)
-    copies = Counter(h.config_digest for h in hellos if compares and h.config_digest)
+    copies = Counter(h.config_digest for h in hellos if h.config_digest)
     newest = max(
         hellos,
         key=lambda h: (
             h.config_version,
             h.epoch_seen,
-            not (compares and h.config_edited),
+            not h.config_edited,
             copies[h.config_digest],
             _can_accept_snapshot(h),
             -h.nodeid,
@@ -241,7 +230,7 @@ def _select_compatible_nodes(hellos: tuple[Hello, ...]) -> tuple[Hello, ...]:
 
 def _rank_lineage_by_config_version(lineage: Lineage, announced: list[Hello]) -> int:
     """Rank a lineage by config_version after a two-node split, because the newer version may have been acknowledged."""
-    if not all(h.two_node and h.protocol >= CONTENT_SINCE for h in announced):
+    if not all(h.two_node for h in announced):
         return 0
     return max(h.config_version for h in announced if h.lineage == lineage)
 
@@ -313,7 +302,7 @@ def _has_services_to_keep(lineage: Lineage, announced: list[Hello]) -> bool:
 
     The peer may have started later and been waiting ever since. A newer configuration on the peer takes precedence.
     """
-    if not all(h.two_node and h.protocol >= SERVES_SINCE for h in announced):
+    if not all(h.two_node for h in announced):
         return False
     newest = max(h.config_version for h in announced)
     return any(h.serves and h.config_version == newest for h in announced if h.lineage == lineage)
@@ -321,7 +310,7 @@ def _has_services_to_keep(lineage: Lineage, announced: list[Hello]) -> bool:
 
 def _has_more_than_copies(lineage: Lineage, announced: list[Hello]) -> bool:
     """Return True if, after a two-node split, this lineage's node runs a primary or an ordinary service."""
-    if not all(h.two_node and h.protocol >= SERVES_ALONE_SINCE for h in announced):
+    if not all(h.two_node for h in announced):
         return False
     return any(h.serves_alone for h in announced if h.lineage == lineage)
 

@@ -28,12 +28,6 @@ from standfast.services.state.proposal import Stop
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import find_incremental_changes, upsert_record
 from standfast.services.state.transitions import apply_service_proposal
-from standfast.wire.protocol_versions import (
-    SHORTAGE_BYPASS_SINCE,
-    STORED_RECORDS_SINCE,
-    SUSPENSION_SINCE,
-    UNIT_PLACEMENT_SINCE,
-)
 from standfast.wire.reasons import Reason, ReasonCode
 
 type _Apply[**Arguments] = Callable[Concatenate[ClusterState, Arguments], ClusterState]
@@ -82,8 +76,7 @@ def _update_roles(before: ClusterState, state: ClusterState) -> ClusterState:
         names = clones.keys() & {get_configured_name(record.name) for record in changed}
     for name in sorted(names):
         state = _demote_without_copy(state, name)
-        if state.protocol >= UNIT_PLACEMENT_SINCE:
-            state = _mark_joining_copies(state, name)
+        state = _mark_joining_copies(state, name)
         if clones[name].notify:
             state = _store_advanced_barrier(state, state.notifications.get(name) or NotifyBarrier(name=name))
     return state
@@ -91,7 +84,7 @@ def _update_roles(before: ClusterState, state: ClusterState) -> ClusterState:
 
 def _has_bypass_changed(before: ClusterState, state: ClusterState) -> bool:
     """Return True if the barriers begin or cease to bypass a node that cannot run agents."""
-    if not state.notifications or state.protocol < SHORTAGE_BYPASS_SINCE:
+    if not state.notifications:
         return False
     return list_bypassed_nodes(before) != list_bypassed_nodes(state)
 
@@ -173,7 +166,7 @@ def _demote_without_copy(state: ClusterState, clone: ServiceName) -> ClusterStat
             if copy.state is ServiceState.RECOVERABLE:
                 failed = replace(primary, agent_failure=copy.agent_failure)
                 state = begin_demotion(state, failed, Goal.RECOVER, copy.because)
-            elif primary.frozen and copy.state in _DOWN and state.protocol >= SUSPENSION_SINCE:
+            elif primary.frozen and copy.state in _DOWN:
                 # The scheduler, which does this for other roles, leaves a frozen one alone.
                 state = begin_demotion(state, primary, Goal.RECONFIGURE, copy.because)
     return state
@@ -212,8 +205,7 @@ def _store_advanced_barrier(state: ClusterState, barrier: NotifyBarrier) -> Clus
         key=f"{state.epoch}.{state.begun_view}.{state.index}",
         bypassed=list_bypassed_nodes(state),
     )
-    if state.protocol >= STORED_RECORDS_SINCE:
-        barrier = add_blocked_copies(barrier, snapshot)
+    barrier = add_blocked_copies(barrier, snapshot)
     return replace(
         state, notifications=state.notifications | {barrier.name: advance_barrier(barrier, snapshot)}
     )

@@ -10,7 +10,6 @@ from standfast.cluster.participant_events import CheckFailed, PartStopped, WorkE
 from standfast.services.state.proposal import FailureReport, ServiceFact
 from standfast.services.state.record import ServiceRecord
 from standfast.services.work.reconcile import Phase, ServiceWork
-from standfast.wire.protocol_versions import AGENT_FAILURE_SINCE
 
 
 def remember_agent_failure(own_work: NodeWork, event: WorkEnded | CheckFailed | PartStopped) -> NodeWork:
@@ -23,18 +22,16 @@ def remember_agent_failure(own_work: NodeWork, event: WorkEnded | CheckFailed | 
     return put_service_work(own_work, replace(work, agent_failure=event.agent_failure))
 
 
-def attach_agent_failure(report: FailureReport, work: ServiceWork, protocol: int) -> FailureReport:
+def attach_agent_failure(report: FailureReport, work: ServiceWork) -> FailureReport:
     """Add the failure that a report's text describes."""
     failure = work.agent_failure
-    if failure is None or failure.text != report.text or protocol < AGENT_FAILURE_SINCE:
+    if failure is None or failure.text != report.text:
         return report
     return replace(report, agent_failure=failure)
 
 
-def record_agent_failure(
-    before: ServiceRecord, after: ServiceRecord, fact: ServiceFact, protocol: int
-) -> ServiceRecord:
+def record_agent_failure(before: ServiceRecord, after: ServiceRecord, fact: ServiceFact) -> ServiceRecord:
     """Store a report's failure in the record, if the report has changed the record's reason."""
-    if protocol < AGENT_FAILURE_SINCE or not isinstance(fact, FailureReport) or fact.agent_failure is None:
+    if not isinstance(fact, FailureReport) or fact.agent_failure is None:
         return after
     return after if after.because == before.because else replace(after, agent_failure=fact.agent_failure)

@@ -48,7 +48,6 @@ from standfast.services.state.on_fail import (
 )
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.wire.health import OverdueAction
-from standfast.wire.protocol_versions import EVACUATION_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
@@ -121,8 +120,6 @@ def _is_failover_blocked(state: ClusterState, record: ServiceRecord, member: Mem
 def _build_failover_context(state: ClusterState, member: Member) -> SchedulerContext:
     """Return the scheduler's input for a failover from the member."""
     context = build_scheduler_context(_score_successors(state, member), state.now_ms)
-    if state.protocol < EVACUATION_SINCE:
-        return context
     # A full stop excludes no node here, because it waits for the blocked stop, which only the fencing ends.
     leaving = list_leaving_nodes(state)
     staying = tuple(nodeid for nodeid in context.placement.online if nodeid not in leaving)

@@ -28,7 +28,7 @@ from standfast.wire.endpoints import (
     EndpointResults,
     EndpointStatus,
 )
-from standfast.wire.protocol_versions import COPY_RESULTS_SINCE, ENDPOINTS_SINCE, SAFE_DEFAULTS_SINCE
+from standfast.wire.protocol_versions import SAFE_DEFAULTS_SINCE
 
 REPORTED_INSTANCES_MAX = 200  # per log entry
 
@@ -107,10 +107,9 @@ def find_leader(state: ClusterState, record: ServiceRecord) -> ServiceName:
     return next((rule.service for rule in rules), ServiceName(""))
 
 
-def get_checked_definition(state: ClusterState, record: ServiceRecord) -> int:
+def get_checked_definition(record: ServiceRecord) -> int:
     """Return the definition that results must refer to. A rolling change needs results from after a copy's turn."""
-    is_rolling = record.pinned_to is not None and state.protocol >= COPY_RESULTS_SINCE
-    return record.running_definition if is_rolling else record.definition
+    return record.definition if record.pinned_to is None else record.running_definition
 
 
 def may_recover(state: ClusterState, endpoint: Endpoint) -> bool:
@@ -143,9 +142,7 @@ def judge_endpoints(state: ClusterState, record: ServiceRecord) -> list[Endpoint
     for endpoint in endpoints if members else ():
         if endpoint.checks_replication and find_replication_source(state, record) is None:
             continue
-        results = {
-            m.nodeid: _get_result(state, m, record, endpoint) for m in members[: 1 + endpoint.observers]
-        }
+        results = {m.nodeid: _get_result(m, record, endpoint) for m in members[: 1 + endpoint.observers]}
         own, *observed = (result.outcome if result else None for result in results.values())
         verdict = EndpointVerdict(endpoint, judge_outcomes(own, observed), results)
         if verdict.is_disputed and [result.reaches_router for result in results.values() if result] == [
@@ -201,8 +198,6 @@ def build_endpoint_report(
 
 def apply_endpoint_report(state: ClusterState, fact: EndpointsReported, member: Member) -> ClusterState:
     """Update a member's results, and allow further recoveries of the instances that have answered for long enough."""
-    if state.protocol < ENDPOINTS_SINCE:
-        return state
     results = {
         name: results for name, results in {**member.endpoints, **fact.changes}.items() if results is not None
     }
@@ -218,11 +213,9 @@ def apply_endpoint_report(state: ClusterState, fact: EndpointsReported, member: 
     return state
 
 
-def _get_result(
-    state: ClusterState, member: Member, record: ServiceRecord, endpoint: Endpoint
-) -> EndpointResult | None:
+def _get_result(member: Member, record: ServiceRecord, endpoint: Endpoint) -> EndpointResult | None:
     found = member.endpoints.get(record.name) if member.status is MemberStatus.ONLINE else None
-    run = record.generation, get_checked_definition(state, record)
+    run = record.generation, get_checked_definition(record)
     if found is None or (found.generation, found.definition) != run:
         return None
     return found.by_name.get(endpoint.name)

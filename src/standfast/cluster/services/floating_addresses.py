@@ -24,7 +24,6 @@ from standfast.services.state.transitions import mark_gone_from_node, update_sta
 from standfast.services.work.reconcile import ServiceWork
 from standfast.wire.health import OverdueAction
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import REQUIRES_QUORUM_SINCE
 from standfast.wire.reasons import ReasonCode
 
 MERGE_MS_MAX = 5_000  # two nodes meet within this time once their network works again
@@ -126,7 +125,7 @@ def _list_address_waits(state: ClusterState) -> list[tuple[ServiceRecord, Remark
         (record, remark)
         for member in state.members
         for remark in member.remarks
-        if remark.check == OverdueAction.START and state.protocol >= REQUIRES_QUORUM_SINCE
+        if remark.check == OverdueAction.START
         if (record := state.service(remark.service)) is not None
         if record.state is ServiceState.STARTING and record.owner == member.nodeid
     ]

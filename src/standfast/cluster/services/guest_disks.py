@@ -8,7 +8,6 @@ from standfast.cluster.state import ClusterState
 from standfast.ids import NodeId, ServiceName
 from standfast.services.state.sorted_records import upsert_record
 from standfast.wire.guest_disks import merge_disk_history
-from standfast.wire.protocol_versions import GUEST_DISKS_SINCE
 from standfast.wire.resource_state import ResourceState
 
 
@@ -24,7 +23,7 @@ def index_paused_guests(state: ClusterState) -> dict[ServiceName, ResourceState]
 
 def record_guest_disks(state: ClusterState, sender: NodeId, reports: Iterable[ResourceState]) -> ClusterState:
     """Return the state with the disks of the guests that `sender` owns; the same object if they are known."""
-    for report in reports if state.protocol >= GUEST_DISKS_SINCE else ():
+    for report in reports:
         if (
             report.disks is None
             or (record := state.service(report.service)) is None

@@ -19,7 +19,6 @@ from standfast.services.state.probation import end_probation
 from standfast.services.state.proposal import ServiceProposal, Start, Stop
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import CACHE_THRESHOLD, make_earliest_time_finder, upsert_record
-from standfast.wire.protocol_versions import PROBATION_SINCE
 from standfast.wire.reasons import OWNER_LOST, ReasonCode
 
 _NODE_FAILURES = (ReasonCode.OWNER_FENCED, ReasonCode.OWNER_DECLARED_OFF, ReasonCode.OWNER_REBOOTED)
@@ -93,8 +92,6 @@ def mark_restarting_changes(old: ClusterState, new: ClusterState, changes: Defin
 
     A copy needs no mark, because each step of a rolling change begins its checks again.
     """
-    if new.protocol < PROBATION_SINCE:
-        return new
     for name in sorted(changes.redefined.intersection(index_endpoints(new.config))):
         before, record = old.service(name), new.service(name)
         if before and record and record.owner and record.pinned_to is None and changes.may_interrupt(name):

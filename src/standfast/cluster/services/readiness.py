@@ -12,7 +12,6 @@ from standfast.conf.model import Cluster, Service
 from standfast.ids import NodeId, ServiceName
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import index_instances
-from standfast.wire.protocol_versions import READINESS_SINCE
 from standfast.wire.readiness import ServiceResult
 
 Obstacles = Mapping[ServiceName, Mapping[NodeId, str]]
@@ -38,8 +37,6 @@ def build_readiness_report(
 
 def apply_readiness_report(state: ClusterState, fact: ReadinessReported, sender: Member) -> ClusterState:
     """Update the sender's results. No service is evaluated again, so a result by itself moves nothing."""
-    if state.protocol < READINESS_SINCE:
-        return state
     results = {result.name: result for result in (*sender.readiness, *fact.changed)}
     kept = tuple(results[name] for name in sorted(results.keys() - fact.removed))
     updated = replace(sender, readiness=kept, awaits_readiness=False)

@@ -45,7 +45,6 @@ from standfast.services.state.on_fail import list_services_with_max_restarts
 from standfast.services.state.sorted_records import find_incremental_changes
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.bans import BAN_PREFIX
-from standfast.wire.protocol_versions import GUEST_STANDBY_SINCE, IMPAIRMENT_SINCE, UNIT_PLACEMENT_SINCE
 from standfast.wire.reasons import LAST_SEEN_STOPPING
 
 _nodeid = attrgetter("nodeid")
@@ -114,8 +113,8 @@ def has_start_requirements(state: ClusterState) -> bool:
     """Return True if `apply` must check starts against any requirement, such as a constraint or a ban."""
     context = _index_configuration(state.config)
     rules = index_rules(context.services, context.names, context.domains, context.capacities)
-    if rules.units or state.protocol < UNIT_PLACEMENT_SINCE:
-        return bool(rules.units)
+    if rules.units:
+        return True
     return bool(rules.confined or context.conflicts) or any(
         BAN_PREFIX in record.name for record in state.store
     )
@@ -175,11 +174,10 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
             stuck_hosts=index_stuck_hosts(state),
             places=None,
             obstacles=obstacles,
-            impaired=index_impairments(state) if state.protocol >= IMPAIRMENT_SINCE else {},
+            impaired=index_impairments(state),
             unchecked=tuple([m.nodeid for m in state.members if m.awaits_readiness]),
             with_max_restarts=list_services_with_max_restarts(state.config),
             membership_times_ms=index_membership_times_ms(state),
-            places_units=state.protocol >= UNIT_PLACEMENT_SINCE,
         ),
         requests=list_scheduler_requests(state) if state.requests else (),
         victims=victims,
@@ -187,7 +185,6 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
         now_ms=now_ms,
         drained=frozenset(drained.intersection(online)),
         locked=state.locked,
-        holds_guests=state.protocol >= GUEST_STANDBY_SINCE,
         returning=returning,
         is_cluster_stopping=stops,
         is_cluster_stopped=len(state.members) == 1

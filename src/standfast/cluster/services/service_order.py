@@ -32,21 +32,17 @@ from standfast.services.state.proposal import InterruptionReported, ServiceFact,
 from standfast.services.state.record import ServiceRecord, ServiceState, get_constraining_hosts
 from standfast.services.work.reconcile import Phase, ServiceWork
 from standfast.services.work.tasks import ChangeService, ServiceTask, StartService, StopService
-from standfast.wire.protocol_versions import CLONES_SINCE
 from standfast.wire.reasons import ReasonCode
 
 Step = ServiceTask | ServiceFact | None
 
-_NO_ORDER = DependencyGraph()
 _STOPPING = (ServiceState.STOPPING, ServiceState.RECOVERABLE)
 _STOP_ENDED = (Phase.STOPPED, Phase.BROKEN)
 _NOT_SERVING = (*_STOP_ENDED, Phase.STOPPING, Phase.UNCLEAN)
 
 
 def get_dependency_graph(state: ClusterState) -> DependencyGraph:
-    """Return the order that the nodes enforce; there is none while an earlier release is a member."""
-    if state.protocol < CLONES_SINCE:
-        return _NO_ORDER
+    """Return the order that the nodes enforce."""
     return build_dependency_graph(state.config, state.removed_edges)
 
 

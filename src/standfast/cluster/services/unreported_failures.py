@@ -17,7 +17,6 @@ from standfast.services.state.record import ServiceRecord
 from standfast.services.work.reconcile import ServiceWork
 from standfast.services.work.tasks import ServiceTask
 from standfast.wire.health import AgentFailure
-from standfast.wire.protocol_versions import STORED_RECORDS_SINCE
 
 Failures = tuple[tuple[ServiceName, str, AgentFailure | None], ...]
 """Services, each with the description of its failed status check and its latest failed agent call."""
@@ -27,8 +26,6 @@ def list_unreported_failures(session: Session, own_work: NodeWork) -> Failures:
     """Return the failures that this node must keep in its store, because it cannot report them now."""
     state = session.state
     if session.quorate and not session.evicted:
-        return ()
-    if state is not None and state.protocol < STORED_RECORDS_SINCE:
         return ()
     services = index_instances(session.config)
     return tuple(

@@ -9,16 +9,15 @@ from msgspec.structs import replace
 
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import ATTRIBUTE, select_kind
-from standfast.wire.protocol_versions import PURGE_SINCE
 
 DELETED_MAX = 2048
 DELETED_KEPT = 1024  # the newest, which still override a backup or a restored disk
 
 
 def is_purge_due(state: ClusterState) -> bool:
-    """Whether the store remembers more than DELETED_MAX deleted attributes, and all members can drop them."""
+    """Whether the store remembers more than DELETED_MAX deleted attributes."""
     records = select_kind(state.store, ATTRIBUTE)
-    return state.protocol >= PURGE_SINCE and sum(not record.permanent for record in records) > DELETED_MAX
+    return sum(not record.permanent for record in records) > DELETED_MAX
 
 
 def purge_deleted_attributes(state: ClusterState) -> ClusterState:

@@ -15,13 +15,12 @@ from standfast.cluster.state import ClusterState, Member, MemberStatus
 from standfast.cluster.store.durable_store import DEPARTED, YES, StoredRecord, get_record
 from standfast.cluster.store.store_replication import write_record
 from standfast.ids import NodeId
-from standfast.wire.protocol_versions import DEPARTURE_MARKS_SINCE
 
 
 def record_departures(before: ClusterState, state: ClusterState) -> ClusterState:
     """Mark the members that are about to give up their votes, and clear the marks of those that have rejoined."""
     is_unchanged = before.members is state.members and before.fence.victims is state.fence.victims
-    if state.protocol < DEPARTURE_MARKS_SINCE or (is_unchanged and before.protocol == state.protocol):
+    if is_unchanged and before.protocol == state.protocol:
         return state
     # A victim without an incarnation has been absent since this cluster formed, and may be running apart from it.
     has_seen_all = all(victim.incarnation is not None for victim in state.fence.victims)

@@ -35,10 +35,7 @@ from standfast.services.state.restart_needed import resolve_definitions
 from standfast.services.state.sorted_records import select_by_prefix, upsert_record
 from standfast.wire.operations import Code, Operation
 from standfast.wire.protocol_versions import (
-    CONFIRMED_STOP_SINCE,
-    DEFINITION_SINCE,
     SAFE_DEFAULTS_SINCE,
-    UNPROVEN_SINCE,
 )
 from standfast.wire.reasons import ReasonCode
 
@@ -59,8 +56,6 @@ class CausedFencing(Struct, frozen=True):
 
 def find_caused_fencing(state: ClusterState, instance: ServiceName) -> CausedFencing | None:
     """Return the fencing after which the instance's service may cause no other, or None."""
-    if state.protocol < CONFIRMED_STOP_SINCE:
-        return None
     return decode_value(get_record(state.store, FENCING, get_configured_name(instance)), CausedFencing)
 
 
@@ -74,8 +69,6 @@ def find_next_recovery_ms(state: ClusterState) -> int | None:
 
 def update_fencing_limits(before: ClusterState, state: ClusterState) -> ClusterState:
     """Record the fencings that one log entry attributes to services, and end the records that no longer apply."""
-    if state.protocol < CONFIRMED_STOP_SINCE:
-        return state
     for name in list_limited_services(state):
         at_s = _find_recovery_s(state, name)
         has_recovered = at_s is not None and at_s <= state.wall_s
@@ -95,8 +88,7 @@ def _carry_over_renamed_limits(before: ClusterState, state: ClusterState) -> Clu
     if before.config is state.config or not list_limited_services(before):
         return state
     old, new = resolve_definitions(before.config.rm), resolve_definitions(state.config.rm)
-    if state.protocol >= UNPROVEN_SINCE:
-        old, new = ({name: omit_timeouts(tree) for name, tree in trees.items()} for trees in (old, new))
+    old, new = ({name: omit_timeouts(tree) for name, tree in trees.items()} for trees in (old, new))
     for name, target in sorted(find_renames(before.config, state.config).items()):
         fencing = find_caused_fencing(before, name)
         if fencing and old[name].children == new[target].children:
@@ -167,9 +159,9 @@ def _is_redefined(before: ClusterState, state: ClusterState, name: ServiceName) 
     delays = (text for record in list_instances(state, name) for _, text in record.delays)
     if state.protocol >= SAFE_DEFAULTS_SINCE and BLOCKED_STOP in delays:
         return False  # the edit would get the node fenced, as a surprise
-    changes = compare_definitions(before.config, state.config, max(state.protocol, DEFINITION_SINCE))
+    changes = compare_definitions(before.config, state.config)
     return any(
-        state.protocol < UNPROVEN_SINCE or not changes.changes_only_timeouts(instance)
+        not changes.changes_only_timeouts(instance)
         for instance in changes.redefined
         if get_configured_name(instance) == name
     )

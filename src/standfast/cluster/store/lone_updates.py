@@ -16,7 +16,6 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.config.staging import get_target_config
-from standfast.cluster.fencing.fence_waivers import has_quorum_services
 from standfast.cluster.state import ClusterState, MemberStatus, digest_document
 from standfast.cluster.store.durable_store import (
     CONFIG,
@@ -31,7 +30,6 @@ from standfast.cluster.store.durable_store import (
 from standfast.cluster.store.store_replication import is_store_durable, write_record, write_record_if_changed
 from standfast.ids import NodeId
 from standfast.membership.votes import can_start_without
-from standfast.wire.protocol_versions import LONE_NODE_SINCE, REQUIRES_QUORUM_SINCE
 
 
 class LoneUpdate(Struct, frozen=True):
@@ -54,7 +52,7 @@ def record_lone_decision(state: ClusterState) -> ClusterState:
 
     Each decision renews the records, which tells a lone daemon to warn.
     """
-    if state.protocol < LONE_NODE_SINCE or not state.ballot.table.arbiter or len(state.config.nodes) < 2:
+    if not state.ballot.table.arbiter or len(state.config.nodes) < 2:
         return state
     for member in state.members:
         record = StoredRecord(LONE_DECISION, state.name_of(member.nodeid), permanent=YES)
@@ -64,8 +62,6 @@ def record_lone_decision(state: ClusterState) -> ClusterState:
 
 def record_lone_updates(before: ClusterState, state: ClusterState) -> ClusterState:
     """Record a configuration that a lone node is distributing, and clear the records that no longer apply."""
-    if state.protocol < LONE_NODE_SINCE:
-        return _record_protocol_6_update(before, state)
     version, document = get_target_config(state)
     if state.awaited_configs is None or state.halt is not None or before.halt is not None:  # not an offer
         is_new = document != get_target_config(before)[1]
@@ -91,8 +87,6 @@ def build_config_record(state: ClusterState) -> StoredRecord:
 
 def list_updates_of_peers(state: ClusterState, nodeid: NodeId) -> list[LoneUpdate]:
     """Return the records which say that only some other node has stored the active configuration."""
-    if state.protocol < LONE_NODE_SINCE:
-        return []
     return [
         update
         for update in _list_updates(state)
@@ -128,7 +122,7 @@ def clear_written_updates(state: ClusterState, writer: NodeId, version: int) -> 
 
 def has_lone_updates(state: ClusterState) -> bool:
     """Return True if some configuration is on one disk only, or is reported as lost."""
-    return state.protocol >= LONE_NODE_SINCE and bool(_list_updates(state))
+    return bool(_list_updates(state))
 
 
 def is_lone_update(state: ClusterState, nodeid: NodeId, document: str) -> bool:
@@ -144,8 +138,6 @@ def get_lone_decision_record(state: ClusterState, nodeid: NodeId) -> StoredRecor
 def list_inactive_updates(state: ClusterState) -> list[LoneUpdate]:
     """Return the configurations that were acknowledged alone, and are still offered or have lost against another."""
     updates = _list_updates(state)
-    if state.protocol < LONE_NODE_SINCE and len(updates) < 2:  # protocol 6 does not clear obsolete records
-        return []
     return [update for update in updates if update.digest != digest_document(get_target_config(state)[1])]
 
 
@@ -205,20 +197,6 @@ def _clear_shared_decisions(before: ClusterState, state: ClusterState) -> Cluste
     for record in decisions:
         state = write_record_if_changed(state, StoredRecord(LONE_DECISION, record.name))
     return state
-
-
-def _record_protocol_6_update(before: ClusterState, state: ClusterState) -> ClusterState:
-    """Record an update as release 0.3.0 does: only with requires="quorum", and until the next update."""
-    is_update = state.distribution is not None and state.awaited_configs is None and state.halt is None
-    if not is_update or state.protocol < REQUIRES_QUORUM_SINCE:
-        return state
-    if before.config is not state.config:
-        for record in select_kind(state.store, LONE_UPDATE):
-            state = write_record_if_changed(state, StoredRecord(LONE_UPDATE, record.name))
-    is_alone = state.config.two_node and len(state.members) == 1
-    if not is_alone or not (has_quorum_services(before.config) or has_quorum_services(state.config)):
-        return state
-    return _write_update(state, state.members[0].nodeid, state.document, state.config.config_version)
 
 
 def _write_update(state: ClusterState, nodeid: NodeId, document: str, version: int) -> ClusterState:

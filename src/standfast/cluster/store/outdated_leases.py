@@ -16,13 +16,10 @@ from standfast.cluster.store.durable_store import OUTDATED_LEASE, YES, StoredRec
 from standfast.cluster.store.store_replication import write_record_if_changed
 from standfast.conf.fencing.self_fencing import find_plan
 from standfast.conf.model import Cluster
-from standfast.wire.protocol_versions import DERIVED_LEASE_SINCE
 
 
 def record_outdated_leases(before: ClusterState, state: ClusterState) -> ClusterState:
     """Mark the nodes that miss such an update, and clear the marks of those that are online and have stored it."""
-    if state.protocol < DERIVED_LEASE_SINCE:
-        return state
     if before.config is not state.config and _changes_witnessed_lease(before.config, state.config):
         for node in state.config.nodes:
             if state.member(node.nodeid) is None:

@@ -34,13 +34,12 @@ from standfast.services.scheduler.targets import has_failed_in_place
 from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import ServiceState
 from standfast.wire.operations import Operation
-from standfast.wire.protocol_versions import LONE_NODE_SINCE, NODE_REMOVAL_SINCE, RENAMED_RECORDS_SINCE
 from standfast.wire.reasons import ReasonCode
 
 
 def carry_over_decisions(state: ClusterState, renames: Renames) -> ClusterState:
     """Copy the decisions about renamed services, including a disable or freeze that is still in progress."""
-    if state.protocol < NODE_REMOVAL_SINCE or not renames:
+    if not renames:
         return state
     copies = [copy for record in state.store if record.value and (copy := rename_record(record, renames))]
     for copy in copies:
@@ -53,22 +52,20 @@ def carry_over_decisions(state: ClusterState, renames: Renames) -> ClusterState:
                 state = record_request(state, replace(request, service=name))
                 names.append(name)
     decided = set(map(get_configured_name, names))
-    if state.protocol >= RENAMED_RECORDS_SINCE:  # replicas/renamed_records.py follows the link
-        decided.update(new for old, new in renames.items() if old in state.replicas)
+    # replicas/renamed_records.py follows the link.
+    decided.update(new for old, new in renames.items() if old in state.replicas)
     for old, new in sorted(renames.items()):
         if new in decided:
             state = write_record(state, StoredRecord(RENAME, old, permanent=new))
     return _carry_over_fields(_record_lone_renames(state, renames), renames)
 
 
-def follow_lone_renames(stores: Iterable[Store], protocol: int) -> list[Store]:
+def follow_lone_renames(stores: Iterable[Store]) -> list[Store]:
     """Return the stores to merge, plus the decisions of each under the new names that it has missed.
 
     These keep their versions, so the later decision still wins.
     """
     given = list(stores)
-    if protocol < LONE_NODE_SINCE:
-        return given
     links = merge_stores(select_kind(store, LONE_RENAME) for store in given)
     copies: list[Store] = []
     for store in given if links else ():
@@ -84,8 +81,6 @@ def follow_lone_renames(stores: Iterable[Store], protocol: int) -> list[Store]:
 
 def list_unfinished_renames(state: ClusterState) -> Renames:
     """Return the renames with decisions or a replication record, whose old name is still in use."""
-    if state.protocol < NODE_REMOVAL_SINCE:
-        return {}
     return {ServiceName(r.name): ServiceName(r.value) for r in select_kind(state.store, RENAME) if r.value}
 
 
@@ -109,8 +104,6 @@ def unfreeze_other_names(state: ClusterState, request: ServiceRequest) -> Cluste
 
 def discard_old_names(state: ClusterState) -> ClusterState:
     """Discard the bans and journals of removed services, and the links of renames that are complete."""
-    if state.protocol < NODE_REMOVAL_SINCE:
-        return state
     configured = {service.name for service in state.config.rm.services}
     remaining = {get_configured_name(record.name) for record in state.services if record.removed}
     for record in state.store:
@@ -123,7 +116,7 @@ def discard_old_names(state: ClusterState) -> ClusterState:
 
 def _record_lone_renames(state: ClusterState, renames: Renames) -> ClusterState:
     """Link the old names to the new ones if absent nodes can start alone. An earlier link follows a second rename."""
-    if state.protocol < LONE_NODE_SINCE or not can_absent_nodes_start(state):
+    if not can_absent_nodes_start(state):
         return state
     for link in select_kind(state.store, LONE_RENAME):
         if (new := renames.get(ServiceName(link.value))) is not None:

@@ -8,7 +8,6 @@ from collections.abc import Collection
 from msgspec import json
 from msgspec.structs import replace
 
-from standfast.cluster.entry import Hello
 from standfast.cluster.services.failback_delay import collect_failback_delays_ms
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store import stored_fields
@@ -23,7 +22,6 @@ from standfast.cluster.store.durable_store import (
     Store,
     StoredRecord,
     decode_value,
-    expire_records,
     get_record,
     merge_stores,
     select_kind,
@@ -34,7 +32,6 @@ from standfast.cluster.store.stored_handovers import build_handover_record, rest
 from standfast.ids import NodeId
 from standfast.services.dependencies import Edge
 from standfast.services.instance_index import index_instances
-from standfast.wire.protocol_versions import JOIN_TIMES_SINCE, STORED_RECORDS_SINCE
 
 RESTART_KINDS = (FENCED, FIELDS, HANDOVERS, MEMBER, STOP_ORDER)
 JOIN_TIME_DRIFT_S_MAX = 2  # rounding and clock drift up to this much cause no write
@@ -42,14 +39,6 @@ JOIN_TIME_DRIFT_S_MAX = 2  # rounding and clock drift up to this much cause no w
 
 def record_restart_state(before: ClusterState, state: ClusterState) -> ClusterState:
     """Update the records for what one log entry has changed."""
-    if state.protocol < STORED_RECORDS_SINCE:
-        # An earlier release is about to join, and would let the records become outdated. Once it is a member,
-        # this node must compute what that release computes.
-        is_lowered = before.protocol >= STORED_RECORDS_SINCE
-        is_alone = all(member.protocol >= STORED_RECORDS_SINCE for member in state.members)
-        return _clear_records(state) if is_lowered and is_alone else state
-    if before.protocol < STORED_RECORDS_SINCE:
-        return _record_stop_order(_record_members(stored_fields.record_all_fields(_clear_records(state))))
     if before.services is not state.services:
         state = stored_fields.record_changed_fields(before, state)
     if before.config is not state.config:
@@ -58,15 +47,13 @@ def record_restart_state(before: ClusterState, state: ClusterState) -> ClusterSt
         state = _record_stop_order(state)
     if before.members is not state.members or before.fence.victims is not state.fence.victims:
         state = record_fencings(before, _record_members(state))
-    if state.protocol >= JOIN_TIMES_SINCE and collect_failback_delays_ms(state.config):
+    if collect_failback_delays_ms(state.config):
         state = _record_join_times(state)
     return state
 
 
 def restore_restart_record(state: ClusterState, record: StoredRecord) -> ClusterState:
     """Put into effect a record of one of RESTART_KINDS that came from a node's store."""
-    if state.protocol < STORED_RECORDS_SINCE:
-        return state
     if record.kind == FIELDS:
         return stored_fields.restore_fields(state, record)
     if record.kind == HANDOVERS:
@@ -81,15 +68,6 @@ def restore_restart_record(state: ClusterState, record: StoredRecord) -> Cluster
     return replace(
         state, removed_edges=tuple(e for e in edges if e[0] not in configured or e[1] not in configured)
     )
-
-
-def list_founding_stores(hellos: Collection[Hello]) -> list[Store]:
-    """Return the stores from which these nodes form a cluster. An earlier release would not maintain RESTART_KINDS."""
-    stores = [hello.store for hello in hellos]
-    if any(hello.protocol < STORED_RECORDS_SINCE for hello in hellos):
-        for kind in RESTART_KINDS:
-            stores = [expire_records(store, kind) for store in stores]
-    return stores
 
 
 def is_daemon_restart(stores: Collection[Store]) -> bool:
@@ -130,10 +108,3 @@ def _describe_node(state: ClusterState, nodeid: NodeId) -> str:
 def _record_stop_order(state: ClusterState) -> ClusterState:
     value = json.encode(state.removed_edges).decode() if state.removed_edges else ""
     return write_record_if_changed(state, StoredRecord(STOP_ORDER, temporary=value))
-
-
-def _clear_records(state: ClusterState) -> ClusterState:
-    for kind in RESTART_KINDS:
-        for record in select_kind(state.store, kind):
-            state = write_record_if_changed(state, StoredRecord(kind, record.name))
-    return state

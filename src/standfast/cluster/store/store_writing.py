@@ -8,7 +8,7 @@ from standfast.cluster.fencing.fence_waivers import list_blocking_victims
 from standfast.cluster.node_work import REASON_CHARS_MAX, WRITE_RETRY_MS
 from standfast.cluster.participant_effects import AnswerRequest, Effect, WriteStore
 from standfast.cluster.participant_events import StoreWritten
-from standfast.cluster.replication.replica import Session, find_common_protocol
+from standfast.cluster.replication.replica import Session
 from standfast.cluster.services.unreported_failures import Failures
 from standfast.cluster.state import ClusterState, OperatorRequest, Outcome, is_epoch_durable
 from standfast.cluster.store.durable_store import (
@@ -31,7 +31,6 @@ from standfast.cluster.store.stored_fields import add_failure
 from standfast.decoding import collapse_to_line
 from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import STORE_SINCE
 from standfast.wire.reasons import ReasonCode
 
 ANSWER_WAIT_MS = 10_000  # the longest that an answer waits for the disks
@@ -165,8 +164,6 @@ def build_store_persisted_report(session: Session, work: StoreWork) -> tuple[Obs
         or (member.store_index, member.store_error) == (report.index, report.error)
     ):
         return ()
-    if min(state.protocol, find_common_protocol(session)) < STORE_SINCE:
-        return ()
     return (Observation(incarnation=session.me.incarnation, fact=report),)
 
 
@@ -214,13 +211,6 @@ def _resolve_held_answer(state: ClusterState | None, held: HeldAnswer, local_ms:
     if state is None:
         text = "this node left the cluster before the decision was stored; check it with: standfast status"
         return replace(outcome, code=Code.AGAIN, text=ReasonCode.TEXT(text=text))
-    if state.protocol < STORE_SINCE:
-        text = "it is in effect, but not permanent: a node of an older release has joined; upgrade it and repeat this"
-        return (
-            replace(outcome, code=Code.FAIL, text=ReasonCode.TEXT(text=text))
-            if held.is_permanent
-            else outcome
-        )
     if is_store_durable(state, held.index):
         return outcome
     silent = [m for m in state.members if m.store_index < held.index]

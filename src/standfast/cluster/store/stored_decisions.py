@@ -1,7 +1,7 @@
 """Keeps the durable store and the rest of the replicated state in step.
 
 Changes of the state are recorded after each log entry. Records that come from a node's disk, when the cluster is founded or
-the node joins, are put into effect. Below STORE_SINCE the store only mirrors the state, because older members ignore it.
+the node joins, are put into effect.
 Part of `apply`. Source: docs/dev/decisions/durable-store.md.
 """
 
@@ -15,7 +15,7 @@ from standfast.cluster.entry import Hello, Joiner
 from standfast.cluster.maintenance.requests import restore_maintenance
 from standfast.cluster.membership import reevaluate_placement
 from standfast.cluster.replicas.replica_set import ReplicaRequest
-from standfast.cluster.replication.releases import encode_for_protocol, reset_newer_protocol_fields
+from standfast.cluster.replication.releases import reset_newer_protocol_fields
 from standfast.cluster.rollout.rollout_drain import find_node_drained_by_rollout
 from standfast.cluster.state import (
     ClusterState,
@@ -64,6 +64,7 @@ from standfast.cluster.store.restart_records import (
 )
 from standfast.cluster.store.store_replication import write_record, write_record_if_changed
 from standfast.cluster.store.stored_nodes import list_added_nodes, record_nodes, release_returned_nodes
+from standfast.cluster.store.stored_text import encode_stored_text
 from standfast.cluster.store.stored_waivers import record_waivers
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
@@ -73,13 +74,10 @@ from standfast.wire.control.maintenance import MaintenanceAction
 from standfast.wire.control.replicas import ReplicaAction
 from standfast.wire.control.rollout import Rollout
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import STANDBY_REASON_SINCE, STORE_SINCE
 
 
 def record_changes(before: ClusterState, state: ClusterState) -> ClusterState:
     """Update the store for what one log entry has changed."""
-    if not state.store and min(before.protocol, state.protocol) < STORE_SINCE:
-        return _rebuild_store(state)
     has_new_attributes = before.store_index != state.store_index and (
         select_kind(before.store, ATTRIBUTE) != select_kind(state.store, ATTRIBUTE)
     )
@@ -127,7 +125,7 @@ def should_store_request(request: OperatorRequest, outcome: Outcome) -> bool:
 
 def restore_at_cluster_formation(state: ClusterState, stores: Iterable[Store]) -> ClusterState:
     """Return a new cluster's first state with the records of all nodes that are present."""
-    stores = renamed_services.follow_lone_renames(stores, state.protocol)
+    stores = renamed_services.follow_lone_renames(stores)
     state = replace(state, store=merge_current_records(stores))
     rollout = decode_value(get_record(state.store, ROLLOUT), Rollout)
     if rollout is not None and rollout.is_running:  # absent nodes may have taken it further
@@ -138,12 +136,10 @@ def restore_at_cluster_formation(state: ClusterState, stores: Iterable[Store]) -
 
 def merge_joiner_stores(state: ClusterState, joiners: Collection[Joiner]) -> ClusterState:
     """Merge the stores of nodes that have just been admitted."""
-    if state.protocol < STORE_SINCE:
-        return _record_absences(state)
     state = release_returned_nodes(state, joiners)
     stores = (state.store, *(joiner.store for joiner in joiners))
     before = state.store
-    merged = merge_current_records(renamed_services.follow_lone_renames(stores, state.protocol))
+    merged = merge_current_records(renamed_services.follow_lone_renames(stores))
     if merged != before:
         state = _record_drains_and_rollout(restore_decisions(before, replace(state, store=merged)))
     if is_purge_due(state):  # every member must first confirm the deletions that a joiner has brought
@@ -212,13 +208,6 @@ def _discard_unconfigured(state: ClusterState) -> ClusterState:
     return renamed_services.discard_old_names(stored_services.discard_removed_services(state))
 
 
-def _rebuild_store(state: ClusterState) -> ClusterState:
-    """Derive the store from the state. A member of an older release, present now or until now, does not pass it on."""
-    state = write_record(state, StoredRecord(BASELINE), confirm=False)
-    state = write_record_if_changed(state, _build_lock_record(state))
-    return _record_absences(_record_drains_and_rollout(stored_services.record_non_default_states(state)))
-
-
 def _record_requests(requests: tuple[OperatorRequest, ...], state: ClusterState) -> ClusterState:
     """Store completed requests. Even one that changed nothing gets a new version: an absent node may hold the opposite."""
     pending = {request.id: request for request in requests}
@@ -261,8 +250,8 @@ def _build_lock_record(state: ClusterState) -> StoredRecord:
 
 
 def encode_drain(drained: Drained) -> str:
-    """Return the stored value of a standby. Without a reason, it is the value that earlier releases compute."""
-    return encode_for_protocol(drained, STANDBY_REASON_SINCE - 1, lossless=True).decode()
+    """Return the stored value of a standby."""
+    return encode_stored_text(drained)
 
 
 def _build_drain_record(state: ClusterState, nodeid: NodeId) -> StoredRecord:

@@ -10,7 +10,6 @@ from typing import Any
 from msgspec import ValidationError, convert, json
 from msgspec.structs import fields, replace
 
-from standfast.cluster.replication.releases import encode_for_protocol
 from standfast.cluster.state import ClusterState, digest_document
 from standfast.cluster.store.durable_store import (
     FIELDS,
@@ -24,26 +23,17 @@ from standfast.cluster.store.durable_store import (
 )
 from standfast.cluster.store.field_lifetimes import LIFETIMES, Stored, Unit
 from standfast.cluster.store.store_replication import write_record_if_changed
-from standfast.conf.model import Cluster
+from standfast.cluster.store.stored_text import encode_stored_text
+from standfast.conf.model import Cluster, ResourceElement
 from standfast.ids import NodeId, ServiceName
 from standfast.services.instance_index import resolve_instance_definitions
 from standfast.services.modes import is_supervised
 from standfast.services.scheduler.targets import has_failed_in_place
 from standfast.services.state import transitions
 from standfast.services.state.definition_changes import omit_description
-from standfast.services.state.probation import end_probation
 from standfast.services.state.record import Goal, Intent, ServiceRecord, ServiceState
 from standfast.services.state.sorted_records import find_changed_records, upsert_record
 from standfast.wire.health import AgentFailure
-from standfast.wire.protocol_versions import (
-    DESCRIPTION_SINCE,
-    DISABLE_REASON_SINCE,
-    GUEST_DISKS_SINCE,
-    PROBATION_SINCE,
-    ROLLBACK_SINCE,
-    STORED_RECORDS_SINCE,
-    UNPROVEN_SINCE,
-)
 from standfast.wire.reason_encoding import decode_reason_hook
 from standfast.wire.reasons import ReasonCode
 
@@ -63,26 +53,13 @@ def record_changed_fields(before: ClusterState, state: ClusterState) -> ClusterS
         completed = _mark_departure(_keep_restart_counts(old, service))
         if completed is not service:
             state = replace(state, services=upsert_record(state.services, completed))
-        values = _select_values(completed, state.config, state.protocol)
-        if (
-            old is None
-            or old.is_new != completed.is_new
-            or values != _select_values(old, before.config, state.protocol)
-        ):
+        values = _select_values(completed, state.config)
+        if old is None or old.is_new != completed.is_new or values != _select_values(old, before.config):
             state = _write_values(state, completed, values)
     if len(before.services) != len(state.services) or before.config is not state.config:
         for record in select_kind(state.store, FIELDS):
             if record.value and state.service(record.name) is None and before.service(record.name):
                 state = write_record_if_changed(state, StoredRecord(FIELDS, record.name))
-    return state
-
-
-def record_all_fields(state: ClusterState) -> ClusterState:
-    """Store the fields of every service. An earlier release has not kept the store up to date."""
-    services = tuple(map(_mark_departure, state.services))
-    state = replace(state, services=services)
-    for service in services:
-        state = _write_values(state, service, _select_values(service, state.config, state.protocol))
     return state
 
 
@@ -94,12 +71,12 @@ def restore_fields(state: ClusterState, record: StoredRecord) -> ClusterState:
     stored = _decode_record(state, service, record)
     if stored is not None and (service.is_new or _is_unreported_failure(service, stored)):
         return replace(state, services=upsert_record(state.services, _merge_records(state, service, stored)))
-    return _write_values(state, service, _select_values(service, state.config, state.protocol))
+    return _write_values(state, service, _select_values(service, state.config))
 
 
 def encode_fields(state: ClusterState, service: ServiceRecord) -> StoredRecord:
     """Return the store record for a service record."""
-    return _encode_values(state, service, _select_values(service, state.config, state.protocol))
+    return _encode_values(state, service, _select_values(service, state.config))
 
 
 def add_failure(
@@ -119,7 +96,7 @@ def add_failure(
     return store if record.value == old.value else put_record(store, record, RecordVersion())
 
 
-def _select_values(service: ServiceRecord, config: Cluster, protocol: int) -> dict[str, Any]:
+def _select_values(service: ServiceRecord, config: Cluster) -> dict[str, Any]:
     """Return the values to store, by field. This runs for every service at each membership change."""
     values = {}
     for name, select, default in _SELECTORS:
@@ -127,7 +104,7 @@ def _select_values(service: ServiceRecord, config: Cluster, protocol: int) -> di
         if value is not None and value != default:
             is_earlier = _STORED[name].unit is Unit.DEFINITION and value != service.definition
             values[name] = _EARLIER_DEFINITION if is_earlier else value
-    if protocol >= DISABLE_REASON_SINCE and service.is_disabled_by_failure:
+    if service.is_disabled_by_failure:
         values["because"] = service.because
     return values
 
@@ -143,9 +120,7 @@ def _encode_values(state: ClusterState, service: ServiceRecord, values: dict[str
         if _STORED[name].unit is Unit.CLUSTER_TIME:
             encoded[name] = _shift_times(value, state.wall_s * 1000 - state.now_ms)
         elif _STORED[name].unit is Unit.DEFINITION:
-            encoded[name] = (
-                _digest_definition(state.config, service.name, state.protocol) if value > 0 else ""
-            )
+            encoded[name] = _digest_definition(state.config, service.name) if value > 0 else ""
     permanent = {name: value for name, value in encoded.items() if _STORED[name].is_permanent}
     return StoredRecord(
         FIELDS, service.name, permanent=_encode_json(permanent), temporary=_encode_json(encoded)
@@ -153,8 +128,7 @@ def _encode_values(state: ClusterState, service: ServiceRecord, values: dict[str
 
 
 def _encode_json(values: dict[str, Any]) -> str:
-    """Omit later fields that have their default, so that all releases store the same text."""
-    return encode_for_protocol(values, STORED_RECORDS_SINCE, lossless=True).decode() if values else ""
+    return encode_stored_text(values) if values else ""
 
 
 def _decode_record(state: ClusterState, service: ServiceRecord, record: StoredRecord) -> ServiceRecord | None:
@@ -166,16 +140,14 @@ def _decode_record(state: ClusterState, service: ServiceRecord, record: StoredRe
             if _STORED[name].unit is Unit.CLUSTER_TIME:
                 values[name] = _shift_times(value, state.now_ms - state.wall_s * 1000)
             elif _STORED[name].unit is Unit.DEFINITION:
-                is_current = value in [
-                    _digest_definition(state.config, service.name, protocol)
-                    for protocol in (state.protocol, STORED_RECORDS_SINCE)
-                ]
+                # The earliest stores have a digest that includes the description.
+                described = resolve_instance_definitions(state.config).get(service.name)
+                is_current = value in (
+                    _digest_definition(state.config, service.name),
+                    _digest_tree(described),
+                )
                 values[name] = service.definition if is_current else _EARLIER_DEFINITION
-        stored = convert({**values, "name": service.name}, ServiceRecord, dec_hook=decode_reason_hook)
-        stored = stored if state.protocol >= ROLLBACK_SINCE else replace(stored, running_digest="")
-        stored = stored if state.protocol >= GUEST_DISKS_SINCE else replace(stored, disks=())
-        stored = stored if state.protocol >= PROBATION_SINCE else end_probation(stored)
-        return stored if state.protocol >= UNPROVEN_SINCE else replace(stored, is_unproven=False)
+        return convert({**values, "name": service.name}, ServiceRecord, dec_hook=decode_reason_hook)
     except ValidationError, TypeError:
         return None
 
@@ -236,8 +208,10 @@ def _shift_times(value: int | Iterable[int], offset_ms: int) -> int | list[int]:
     return value + offset_ms if isinstance(value, int) else [time_ms + offset_ms for time_ms in value]
 
 
-def _digest_definition(config: Cluster, name: ServiceName, protocol: int) -> str:
+def _digest_definition(config: Cluster, name: ServiceName) -> str:
     tree = resolve_instance_definitions(config).get(name)
-    if tree is not None and protocol >= DESCRIPTION_SINCE:
-        tree = omit_description(tree)
+    return _digest_tree(None if tree is None else omit_description(tree))
+
+
+def _digest_tree(tree: ResourceElement | None) -> str:
     return digest_document(json.encode(tree).decode())

@@ -27,7 +27,6 @@ from standfast.cluster.store.durable_store import (
 from standfast.cluster.store.store_replication import write_record_if_changed
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
-from standfast.wire.protocol_versions import NODE_REMOVAL_SINCE
 from standfast.wire.reasons import ReasonCode
 
 UNKNOWN_ID = NodeId(0)
@@ -77,13 +76,13 @@ def find_omitted_nodes(config: Cluster, hellos: Collection[Hello]) -> tuple[tupl
 
 def list_added_nodes(state: ClusterState) -> list[NodeId]:
     """Return the nodes of a new cluster that were added while it was stopped; none if the store remembers no nodes."""
-    stored = index_stored_nodes(state.store) if state.protocol >= NODE_REMOVAL_SINCE else {}
+    stored = index_stored_nodes(state.store)
     return [node.nodeid for node in state.config.nodes if stored and node.name not in stored]
 
 
 def release_returned_nodes(state: ClusterState, joiners: Collection[Joiner]) -> ClusterState:
     """Stop waiting for omitted nodes that have joined under another name or ID. Their inventories take over."""
-    if state.protocol < NODE_REMOVAL_SINCE or not state.estranged:
+    if not state.estranged:
         return state
     names = {state.name_of(joiner.nodeid) for joiner in joiners}
     names |= {_find_stored_name(j.store, j.nodeid, state.name_of(j.nodeid)) or "" for j in joiners}
@@ -96,8 +95,6 @@ def release_returned_nodes(state: ClusterState, joiners: Collection[Joiner]) -> 
 
 def mark_nodes_for_removal(state: ClusterState, new: Cluster) -> ClusterState:
     """Record which nodes the configuration of a full stop omits."""
-    if state.protocol < NODE_REMOVAL_SINCE:
-        return state
     kept = {node.name for node in new.nodes}
     for name, node in index_stored_nodes(state.store).items():
         if name not in kept:
@@ -107,8 +104,6 @@ def mark_nodes_for_removal(state: ClusterState, new: Cluster) -> ClusterState:
 
 def is_removed_node_stopping(state: ClusterState) -> bool:
     """Whether a full stop needs quorum to record that a member which it removes has stopped."""
-    if state.protocol < NODE_REMOVAL_SINCE:
-        return False
     leaving = list_leaving_nodes(state)
     return any(
         node.is_removed and not node.is_stopped and node.nodeid in leaving
@@ -118,8 +113,6 @@ def is_removed_node_stopping(state: ClusterState) -> bool:
 
 def record_nodes(state: ClusterState) -> ClusterState:
     """Bring the NODE records up to date, and discard the records of nodes that are gone."""
-    if state.protocol < NODE_REMOVAL_SINCE:
-        return state
     stored, active = index_stored_nodes(state.store), _list_active_nodes(state)
     current = {name: (nodeid, 0) for nodeid, name in state.estranged if nodeid in active}
     current |= {node.name: (node.nodeid, node.votes) for node in state.config.nodes}

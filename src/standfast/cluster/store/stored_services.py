@@ -35,7 +35,6 @@ from standfast.services.state.record import Flag, Goal, ServiceRecord, ServiceSt
 from standfast.services.state.sorted_records import find_changed_records, upsert_record
 from standfast.wire.control.protocol import PERMANENT, UNTIL_FULL_STOP
 from standfast.wire.operations import Operation
-from standfast.wire.protocol_versions import DISABLE_REASON_SINCE, STORE_SINCE
 from standfast.wire.reasons import ReasonCode
 
 STORED_OPERATIONS = frozenset({Operation.ENABLE, Operation.DISABLE, Operation.FREEZE, Operation.UNFREEZE})
@@ -47,7 +46,6 @@ def record_request(state: ClusterState, request: ServiceRequest) -> ClusterState
     """Record a request that has been carried out."""
     if request.id.startswith(RESTORE_REQUEST_PREFIX) or request.results:  # the steps have been recorded
         return state
-    is_permanent = request.permanent and state.protocol >= STORE_SINCE
     if request.operation is Operation.UNFREEZE and (point := state.rollback_point) is not None:
         # A removed service can still be unfrozen, which a rollback must not undo.
         names = (request.service, get_configured_name(request.service))
@@ -55,9 +53,11 @@ def record_request(state: ClusterState, request: ServiceRequest) -> ClusterState
         state = replace(state, rollback_point=replace(point, decisions=decisions))
     if request.for_whole_clone:  # for the instances that are added later
         clone = get_configured_name(request.service)
-        state = write_record(state, _build_record(state, clone, request.operation, is_permanent=is_permanent))
+        state = write_record(
+            state, _build_record(state, clone, request.operation, is_permanent=request.permanent)
+        )
     state = write_record(
-        state, _build_record(state, request.service, request.operation, is_permanent=is_permanent)
+        state, _build_record(state, request.service, request.operation, is_permanent=request.permanent)
     )
     if state.distribution is None and request.service not in index_instances(state.config):
         return discard_removed_services(state)  # a later service of this name must not inherit the decision
@@ -72,8 +72,6 @@ def record_services(before: ClusterState, state: ClusterState) -> ClusterState:
             state = _record_enable_or_disable(state, service)
         if service.failed_stop and not service.removed:
             state = _record_failed_stop(state, service.name, service.failed_stop.goal)
-        if state.protocol < STORE_SINCE:
-            continue
         if old is None and not service.removed:
             for kind in (SERVICE, FREEZE):
                 state = _inherit_clone_decision(state, kind, service.name)
@@ -233,9 +231,7 @@ def _record_failed_stop(state: ClusterState, name: ServiceName, goal: Goal) -> C
     """Store a disable whose stop failed at once: the service stays failed for an unknown time."""
     if goal is not Goal.DISABLE and not (goal is Goal.RECOVER and disables_on_failure(state, name)):
         return state
-    is_permanent = state.protocol >= STORE_SINCE and any(
-        r.permanent and r.operation is Operation.DISABLE for r in _list_requests(state, name)
-    )
+    is_permanent = any(r.permanent and r.operation is Operation.DISABLE for r in _list_requests(state, name))
     return write_record_if_changed(
         state, _build_record(state, name, Operation.DISABLE, is_permanent=is_permanent)
     )
@@ -248,11 +244,7 @@ def _record_enable_or_disable(state: ClusterState, service: ServiceRecord) -> Cl
     if _is_disabled(service):
         return write_record_if_changed(state, _build_record(state, service.name, Operation.DISABLE))
     is_asked = any(request.operation is Operation.ENABLE for request in _list_requests(state, service.name))
-    if (
-        is_asked
-        or state.protocol < STORE_SINCE
-        or get_record(state.store, SERVICE, service.name).value != DISABLED
-    ):
+    if is_asked or get_record(state.store, SERVICE, service.name).value != DISABLED:
         return write_record_if_changed(state, _build_record(state, service.name, Operation.ENABLE))
     return state
 
@@ -266,8 +258,7 @@ def _enforce_stored_decision(state: ClusterState, service: ServiceRecord) -> Clu
         if service.state is ServiceState.STOPPED:
             disabled = _set_state(service, ServiceState.DISABLED, record)
             explained = replace(disabled, because=service.because)  # a new record has its stored reason
-            is_restored = state.protocol >= DISABLE_REASON_SINCE and service.is_new
-            service = explained if is_restored and explained.is_disabled_by_failure else disabled
+            service = explained if service.is_new and explained.is_disabled_by_failure else disabled
             state = _upsert_service_state(state, service)
         elif service.owner is not None and not service.frozen:
             if _list_requests(state, service.name):

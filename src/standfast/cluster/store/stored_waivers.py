@@ -21,7 +21,6 @@ from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.state.handover import may_run_removed_resources
-from standfast.wire.protocol_versions import REQUIRES_QUORUM_SINCE
 
 ANY_SERVICE = "*"  # the key of a total waiver
 
@@ -29,10 +28,10 @@ ANY_SERVICE = "*"  # the key of a total waiver
 def record_waivers(before: ClusterState, state: ClusterState) -> ClusterState:
     """Update the waivers after one log entry. That of a lost node stays as it was at the loss."""
     wanted, stored = _encode_config_waiver(state.config), select_kind(state.store, WAIVER)
-    if state.protocol < REQUIRES_QUORUM_SINCE or not (wanted or stored):
+    if not (wanted or stored):
         return state
-    # A new state, or one that an earlier release has maintained, may have waivers that predate its configuration.
-    is_unverified = not before.members or before.protocol < REQUIRES_QUORUM_SINCE
+    # A new state may have waivers that predate its configuration.
+    is_unverified = not before.members
     is_first_start = state.config.config_version == 1 and not (
         before.members or select_kind(before.store, NODE)
     )

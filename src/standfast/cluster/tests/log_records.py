@@ -1,6 +1,6 @@
 """What the records of the ordered log consist of: their fields and the words of their vocabularies.
 
-`released_records*.json` beside this file have them as each released version of the protocol knows them.
+`released_records.json` beside this file has them as the previous release knows them.
 To print those of the code as it is: python -m standfast.cluster.tests.log_records
 """
 
@@ -13,15 +13,7 @@ from msgspec import inspect
 
 from standfast.cluster.entry import Entry
 
-RELEASED = {
-    1: Path(__file__).with_name("released_records.json"),
-    2: Path(__file__).with_name("released_records_2.json"),
-    3: Path(__file__).with_name("released_records_3.json"),
-    4: Path(__file__).with_name("released_records_4.json"),
-    5: Path(__file__).with_name("released_records_5.json"),
-    6: Path(__file__).with_name("released_records_6.json"),
-    7: Path(__file__).with_name("released_records_7.json"),
-}
+RELEASED = Path(__file__).with_name("released_records.json")
 
 
 def log_records():

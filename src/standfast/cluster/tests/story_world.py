@@ -41,7 +41,6 @@ from standfast.cluster.participant_events import (
     TimePassed,
     ViewChanged,
 )
-from standfast.cluster.replication.replica import find_common_protocol
 from standfast.cluster.state import ClusterState, ConfigRequest, digest
 from standfast.cluster.tests.story_agents import StoryAgents
 from standfast.cluster.tests.story_configs import nodeids_of
@@ -228,8 +227,7 @@ class StoryWorld:
         match effect:
             case Send():
                 self.lines.extend(f"node {nodeid} {text}" for text in sent(effect.entry))
-                protocol = find_common_protocol(machine.daemon.session)
-                self.network.send(nodeid, encode(machine.worded(effect.entry), protocol))
+                self.network.send(nodeid, encode(machine.worded(effect.entry)))
             case StartAttempt():
                 attempt = (effect.nodeid, effect.generation, effect.number)
                 machine.attempts.append(attempt)

@@ -1,11 +1,12 @@
 """The result of a fence device's check belongs to the parameters that were checked."""
 
+import re
+
 import pytest
 from msgspec.structs import replace
 
 from standfast.cluster.explanation.fence_status import build_fence_report
 from standfast.cluster.fencing.distrusted_devices import (
-    distrust_after_requester_loss,
     list_distrusted_devices,
     record_device_evidence,
 )
@@ -107,12 +108,6 @@ def test_each_kind_of_distrust_ends_only_with_its_own_counterevidence() -> None:
     assert not report_evidence(cluster, EvidenceKind.RIGHT_MACHINE)
 
 
-def test_evidence_is_not_stored_with_a_member_of_an_earlier_release() -> None:
-    cluster = ConstrainedCluster()
-    mixed = replace(cluster.state, protocol=4)
-    assert record_device_evidence(mixed, report_evidence(cluster, EvidenceKind.REPORTS_OFF)) == mixed
-
-
 @pytest.mark.parametrize(
     ("options", "count"),
     [
@@ -137,9 +132,12 @@ def distrust_first_device(state):
     return record_device_evidence(state, [build_evidence(3, step, EvidenceKind.REPORTS_OFF, "wrong")])
 
 
-def test_distrust_from_protocol_5_outlasts_the_upgrade_and_a_new_option() -> None:
+def test_distrust_stored_without_an_outlet_outlasts_a_new_option() -> None:
     cluster = ConstrainedCluster()
-    store = distrust_first_device(replace(cluster.state, protocol=5)).store
+    store = tuple(
+        replace(record, permanent=re.sub(r',"outlet":"\w*"', "", record.permanent))
+        for record in distrust_first_device(cluster.state).store
+    )
     assert "outlet" not in repr(store)
     for machine in cluster.world.machines.values():
         session = replace(machine.daemon.session, state=replace(state_of(machine), store=store))
@@ -171,11 +169,6 @@ def run_during_requested_fencing(*commands):
 def test_devices_are_distrusted_if_the_requester_is_lost_instead_of_the_target(commands, distrusted) -> None:
     state = run_during_requested_fencing(*commands)
     assert [nodeid for nodeid in range(1, 6) if list_distrusted_devices(state, nodeid)] == distrusted
-
-
-def test_loss_of_the_requester_is_no_evidence_with_protocol_5() -> None:
-    state = replace(run_during_requested_fencing(), protocol=5)
-    assert distrust_after_requester_loss(state, 2, (1, 3)) == state
 
 
 @pytest.mark.parametrize(("commands", "attempts"), [([], 0), (["dies 3"], 1), (["fence_node 3 by=2"], 1)])

@@ -6,7 +6,7 @@ from standfast.cluster.entry import Inventory, Joiner
 from standfast.cluster.membership import admit_node, begin_epoch, bring_member_online
 from standfast.cluster.proposal import BeginEpoch
 from standfast.cluster.replication.initial_state import create_initial_state
-from standfast.cluster.state import ClusterState, Member, MemberStatus
+from standfast.cluster.state import PROTOCOL_VERSION, ClusterState, Member, MemberStatus
 from standfast.conf.model import Cluster, ClusterNode, ResourceElement, ResourceManager, Service
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import Ballot
@@ -81,7 +81,9 @@ def test_service_that_runs_elsewhere_cannot_have_been_begun_there() -> None:
 
 def test_daemon_that_returns_without_the_service_ends_the_doubt() -> None:
     state = without_two(running())
-    joiner = Joiner(nodeid=TWO, incarnation=Incarnation("life-4"), boot_id=BootId("boot-2"), protocol=1)
+    joiner = Joiner(
+        nodeid=TWO, incarnation=Incarnation("life-4"), boot_id=BootId("boot-2"), protocol=PROTOCOL_VERSION
+    )
     state = bring_member_online(
         admit_node(state, joiner, 0), TWO, Inventory(incarnation=Incarnation("life-4"))
     )
@@ -90,7 +92,9 @@ def test_daemon_that_returns_without_the_service_ends_the_doubt() -> None:
 
 def test_daemon_that_returns_with_the_service_owns_it() -> None:
     state = without_two(running())
-    joiner = Joiner(nodeid=TWO, incarnation=Incarnation("life-4"), boot_id=BootId("boot-2"), protocol=1)
+    joiner = Joiner(
+        nodeid=TWO, incarnation=Incarnation("life-4"), boot_id=BootId("boot-2"), protocol=PROTOCOL_VERSION
+    )
     inventory = Inventory(incarnation=Incarnation("life-4"), running=(WEB,))
     state = bring_member_online(admit_node(state, joiner, 0), TWO, inventory)
     assert (web(state).state, web(state).owner) == (ServiceState.STARTED, TWO)

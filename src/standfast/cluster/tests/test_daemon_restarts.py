@@ -9,7 +9,6 @@ from standfast.cluster.entry import Inventory
 from standfast.cluster.maintenance.requests import build_maintenance_record
 from standfast.cluster.membership import merge_inventory
 from standfast.cluster.replication.initial_state import create_initial_state
-from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.cluster.store.durable_store import FIELDS, StoredRecord, select_kind
 from standfast.cluster.store.field_lifetimes import LIFETIMES, Stored
 from standfast.cluster.store.store_replication import write_record
@@ -127,19 +126,6 @@ def test_block_ends_at_a_cold_start():
     cluster.kill_all("dies {}")
     cluster.tell("begin")
     assert cluster.record().state == "started"
-
-
-def test_block_is_not_restored_after_an_earlier_release_has_cleared_it():
-    cluster = Cluster(make_service(policy='on_fail="block"'))
-    cluster.tell("check service:web failed", "leave 3", "daemon 3 starts speaks=1-3")
-    cluster.tell("ask -d service:web by=1", "ask -e service:web by=1")
-    assert cluster.state.protocol == 3
-    cluster.world.machines[3].speaks = None
-    assert (cluster.restart(), cluster.record().state, cluster.state.protocol) == (
-        [],
-        "started",
-        PROTOCOL_VERSION,
-    )
 
 
 def test_block_from_before_an_upgrade_is_stored():

@@ -3,7 +3,6 @@
 import pytest
 from msgspec.structs import replace
 
-from standfast.cluster.config.update_policy import propose_config_step
 from standfast.cluster.forecast.request_forecast import forecast_request
 from standfast.cluster.state import ConfigRequest
 from standfast.cluster.tests.constrained_cluster import EMPTY_NODES, ConstrainedCluster, load_config
@@ -70,12 +69,11 @@ def build_root(config):
 def test_clone_setting_reaches_every_copy_and_only_the_first_primary_restarts_them(name, is_added):
     base, value = CLONE_VALUES[name]
     old, new = (load_clone(base), load_clone(f'{base} {name}="{value}"'))[:: 1 if is_added else -1]
-    changes = compare_definitions(old, new, protocol=5)
+    changes = compare_definitions(old, new)
     restarts = (name, is_added) == ("primaries", True)
     assert changes.redefined.issuperset(COPIES)
     assert changes.may_interrupt(COPY) == restarts
     assert bool(compare_trees(build_root(old), build_root(new)).stop) == restarts
-    assert COPY not in compare_definitions(old, new, protocol=3).redefined
 
 
 @pytest.mark.parametrize("is_added", [True, False])
@@ -83,7 +81,7 @@ def test_clone_setting_reaches_every_copy_and_only_the_first_primary_restarts_th
 def test_service_attribute_restarts_a_copy_only_as_declared(attribute, is_added):
     setting = f'{attribute.name}="{SERVICE_VALUES.get(attribute.name, "1")}"'
     old, new = (load_clone(), load_clone(service=setting))[:: 1 if is_added else -1]
-    changes = compare_definitions(old, new, protocol=5)
+    changes = compare_definitions(old, new)
     assert (COPY in changes.redefined) == (attribute.name not in {*POLICY_ATTRIBUTES, "description"})
     assert changes.may_interrupt(COPY) == (not attribute.reconfig)
     assert bool(compare_trees(build_root(old), build_root(new)).stop) == (not attribute.reconfig)
@@ -135,27 +133,6 @@ def test_clone_setting_does_not_resume_a_paused_change():
     assert list_tasks(cluster) == []
 
 
-@pytest.mark.parametrize(
-    ("protocol", "events", "is_refused"),
-    [
-        (6, (), False),
-        (6, ("dies 3",), True),
-        (6, ("dies 3", "ask -d primary:db by=1"), False),
-        (7, ("dies 3",), False),
-    ],
-)
-def test_rename_needs_all_copies_only_if_the_replication_record_cannot_follow(protocol, events, is_refused):
-    cluster = ConstrainedCluster(write_clone('primaries="1"'))
-    cluster.write(1, "master-r", "1")
-    assert cluster.placed["primary:db"] == 1
-    cluster.tell(*events)
-    renamed = load_config(write_clone(REPLICATED).replace('"db"', '"shop"'), EMPTY_NODES, 2).cluster
-    request = ConfigRequest(id="r", asked_by=1, document="", cluster=renamed)
-    state = replace(cluster.state, config=load_clone(REPLICATED), protocol=protocol)
-    (step,) = propose_config_step(state, request, 0)
-    assert ("no copy is running on node3" in str(step.because)) == is_refused
-
-
 JOB = '<cron name="j" schedule="@daily" command="/j" path="/p">{}</cron>'
 SERVER = '<mysql name="m" {}/>'
 
@@ -183,11 +160,9 @@ def test_dependents_restart_only_if_a_resource_that_serves_clients_stops(before,
     new = cluster.state.config
     assert ("stop service:web" in list_tasks(cluster)) == interrupts
     assert interrupts_service(build_root(old), compare_trees(build_root(old), build_root(new))) == interrupts
-    assert compare_definitions(old, new, protocol=4).may_interrupt("service:db")
 
 
-def test_new_targets_of_a_pointer_interrupt_nothing_once_all_members_know_the_type():
+def test_new_targets_of_a_pointer_interrupt_nothing():
     rm = '<service name="db"><pointer name="p" targets="node1={}"/></service>'
     old, new = (ConstrainedCluster(rm.format(target)).state.config for target in (1, 2))
-    assert compare_definitions(old, new, protocol=5).may_interrupt("service:db")
-    assert not compare_definitions(old, new, protocol=6).may_interrupt("service:db")
+    assert not compare_definitions(old, new).may_interrupt("service:db")

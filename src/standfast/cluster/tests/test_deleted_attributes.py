@@ -3,12 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from standfast.cluster.attributes.facts import LEGACY_DURABLE_NAMES_MAX
 from standfast.cluster.store.deleted_attributes import DELETED_KEPT, DELETED_MAX, purge_deleted_attributes
 from standfast.cluster.store.durable_store import ATTRIBUTE, RecordVersion, Store, StoredRecord, select_kind
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_bans import change_ban
-from standfast.wire.protocol_versions import PURGE_SINCE
 
 
 def build_deleted_records(count: int) -> Store:
@@ -19,7 +17,7 @@ def build_deleted_records(count: int) -> Store:
 def test_ban_works_after_many_deletions_which_are_dropped_when_the_absent_node_has_them():
     cluster, deleted = (
         ConstrainedCluster('<service name="web"/>'),
-        build_deleted_records(LEGACY_DURABLE_NAMES_MAX),
+        build_deleted_records(4 * DELETED_MAX),
     )
     machines = cluster.world.machines
     cluster.tell("dies 3", "daemon 2 dies")
@@ -43,10 +41,9 @@ def test_ban_works_after_many_deletions_which_are_dropped_when_the_absent_node_h
         ({"store_index": 4}, {}, DELETED_MAX + 1),
         ({"store_error": "disk full"}, {}, DELETED_MAX + 1),
         ({}, {"store_index": 0}, DELETED_MAX + 1),
-        ({}, {"protocol": PURGE_SINCE - 1}, DELETED_MAX + 1),
     ],
 )
-def test_purge_needs_every_disk_and_the_current_protocol(member_fields, state_fields, expected):
+def test_purge_needs_every_disk(member_fields, state_fields, expected):
     state = replace(ConstrainedCluster().state, store=build_deleted_records(DELETED_MAX + 1), store_index=5)
     first, *others = (replace(member, store_index=5) for member in state.members)
     state = replace(state, members=(replace(first, **member_fields), *others), **state_fields)

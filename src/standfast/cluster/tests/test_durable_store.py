@@ -18,6 +18,7 @@ from standfast.cluster.store.durable_store import (
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.story_world import state_of
 from standfast.wire.control.protocol import PERMANENT, UNTIL_FULL_STOP
+from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
 
 TWO, THREE = ("nodes 1 2", "two_node"), "nodes 1 2 3"
 
@@ -211,25 +212,14 @@ def test_minority_does_not_vouch_for_a_clean_leave():
 
 
 @pytest.mark.parametrize("departure", ["leave 3", "dies 3"])
-@pytest.mark.parametrize("old", [1, 2])
-def test_protocol_follows_the_oldest_member_and_decisions_are_kept(old, departure):
-    cluster = Cluster(THREE)
+def test_protocol_follows_the_oldest_member_and_decisions_are_kept(departure):
+    cluster, old = Cluster(THREE), PROTOCOL_VERSION_MIN
     cluster.tell("drain 2 by=1", "daemon 3 dies", f"daemon 3 starts speaks=1-{old}")
     assert cluster.state().protocol == old
     cluster.tell(departure)
     assert cluster.state().protocol == PROTOCOL_VERSION
     cluster.cold_start(1, 2)
     assert cluster.state().drained
-
-
-def test_old_node_is_refused_while_a_permanent_decision_needs_the_store():
-    cluster = Cluster(THREE)
-    refusal = "node 1 ends: it speaks protocol version 2, but the cluster requires version 3 because web is permanently"
-    assert refusal in cluster.tell("ask -d web by=1 how=permanent", "leave 1", "daemon 1 starts speaks=1-2")
-    cluster.machines[1].disk_store = ()
-    assert refusal in cluster.cold_start()
-    cluster.tell("time 60000", "ask -e web by=2", "boots 1")
-    assert cluster.state().protocol == 2
 
 
 @pytest.mark.parametrize("is_refused", [False, True])

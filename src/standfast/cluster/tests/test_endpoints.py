@@ -5,7 +5,6 @@ from msgspec.structs import replace
 
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.participant_events import EndpointsChecked
-from standfast.cluster.replication.feature_level import describe_unsupported_config
 from standfast.cluster.services.endpoints import judge_outcomes, list_endpoint_statuses, may_recover
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_bounded_harm import DOMAIN, WEB, restart_all_daemons
@@ -204,10 +203,3 @@ def test_stop_that_an_impaired_node_cannot_run_during_the_recovery_fences_no_nod
     report(cluster, "---")
     warn(cluster, owner, OverdueAction.STOP, WEB)
     assert (cluster.state.service(WEB).state, cluster.state.fence.history) == ("recoverable", ())
-
-
-def test_endpoint_is_refused_while_an_earlier_release_is_a_member():
-    state = ConstrainedCluster(write_service()).state
-    assert "cluster.conf has an endpoint" in describe_unsupported_config(
-        state.config, replace(state, protocol=4)
-    )

@@ -2,7 +2,6 @@
 
 import pytest
 
-from standfast.cluster.replication.feature_level import find_config_feature_level
 from standfast.cluster.tests.constrained_cluster import EMPTY_NODES, ConstrainedCluster, load_config
 
 DOMAIN = """<failoverdomains><failoverdomain name="d" ordered="1"><failoverdomainnode name="node3" priority="1"/>
@@ -71,11 +70,10 @@ def test_removing_the_delay_ends_the_wait():
     assert cluster.placed == {"web": 3}
 
 
-def test_delay_must_be_a_duration_and_needs_protocol_5():
+def test_delay_must_be_a_duration():
     loaded = load_config('<service name="web" failback_delay="soon"/>', EMPTY_NODES)
     assert loaded.cluster is None
     assert 'failback_delay: "soon" is not a number of seconds' in "".join(loaded.lines)
-    assert find_config_feature_level(load_config(DOMAIN + WEB, EMPTY_NODES).cluster).level == 5
 
 
 @pytest.mark.parametrize("order", ["123", "321"])

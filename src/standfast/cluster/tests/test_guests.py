@@ -54,15 +54,6 @@ def test_disks_count_once_their_node_owns_the_guest_and_may_have_another_path_th
     assert list_outdated(cluster) == ["/base"]
 
 
-def test_disks_are_recorded_only_while_no_earlier_release_is_a_member():
-    cluster = Cluster(GUEST)
-    report_images(cluster, 1, "/overlay", "/base")
-    cluster.tell("leave 3", "daemon 3 starts speaks=1-5")
-    assert (cluster.state.protocol, list_outdated(cluster)) == (5, [])
-    cluster.tell("leave 3", "daemon 3 starts speaks=1-6")
-    assert list_outdated(cluster) == ["/base"]
-
-
 def test_io_error_begins_and_ends_an_outage():
     cluster = Cluster(GUEST)
     assert "endpoint.failed vm:g: it is paused" in report(cluster, 1, problem="it is paused", is_outage=True)

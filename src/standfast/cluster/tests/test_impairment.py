@@ -546,8 +546,7 @@ def test_leaving_node_does_not_wait_if_the_others_can_store_the_membership(faile
     assert list_members(cluster) == [1, 2]
 
 
-@pytest.mark.parametrize(("protocol", "is_fenced"), [(6, True), (7, False)])
-def test_node_that_blocks_a_move_is_not_fenced_for_a_leaving_one(protocol, is_fenced):
+def test_node_that_blocks_a_move_is_not_fenced_for_a_leaving_one():
     members = '<failoverdomainnode name="node3" priority="1"/><failoverdomainnode name="node4" priority="2"/>'
     cluster = ConstrainedCluster(
         f'<failoverdomains><failoverdomain name="d" ordered="1" restricted="1">{members}</failoverdomain>'
@@ -555,7 +554,6 @@ def test_node_that_blocks_a_move_is_not_fenced_for_a_leaving_one(protocol, is_fe
         '<service name="web" domain="d" hardrecovery="1"/><service name="app" domain="e"/>',
         nodes=("",) * 5,
     )
-    cluster.tell("leave 5", f"daemon 5 starts speaks=1-{protocol}")
     cluster.tell("agents by hand", "leave 4", "check service:web failed")
     warn(cluster, 3, OverdueAction.STOP, "service:web")
-    assert (cluster.state.protocol, bool(cluster.state.fence.history)) == (protocol, is_fenced)
+    assert not cluster.state.fence.history

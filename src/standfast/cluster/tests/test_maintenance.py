@@ -12,7 +12,6 @@ from standfast.cluster.maintenance import requests
 from standfast.cluster.maintenance.differences import SurveyComparison
 from standfast.cluster.maintenance.local_mode import can_detach, may_keep_services
 from standfast.cluster.maintenance.survey import Survey
-from standfast.cluster.replication.feature_level import find_required_feature_level
 from standfast.cluster.replication.replica import Identity, Session
 from standfast.cluster.state import HaltRequest, MaintenanceRequest
 from standfast.cluster.store.store_replication import write_record
@@ -112,11 +111,6 @@ def test_change_after_the_confirmation_keeps_the_mode_on(state):
     plan = SurveyComparison(state).id
     assert run_request(state, "off", plan=plan, running=(2,)).maintenance is not None
     assert run_request(state, "off", plan=plan).maintenance is None
-
-
-def test_earlier_releases_are_refused_only_during_maintenance(state):
-    assert find_required_feature_level(state).level == 3
-    assert find_required_feature_level(run_request(state, "off")).level == 1
 
 
 def test_end_learned_from_a_joining_node_waits_for_surveys(state):

@@ -1,7 +1,6 @@
 """A frozen service may be running on any member, on the complete state machine of each node."""
 
 import pytest
-from msgspec.structs import replace
 
 from standfast.cluster.maintenance.manual_starts import list_unsearched_nodes
 from standfast.cluster.state import LeaveRequest
@@ -77,10 +76,9 @@ def test_copy_that_was_started_by_hand_keeps_its_node():
     assert "standfast service unfreeze service:a" in cluster.tell("leave 3")
 
 
-def test_earlier_protocol_waits_for_no_probe():
+def test_leave_waits_for_the_probe_of_its_node():
     state, request = start_frozen().state, LeaveRequest(id="leave", asked_by=3)
     assert list_unsearched_nodes(state, request) == [3]
-    assert list_unsearched_nodes(replace(state, protocol=5), request) == []
 
 
 @LOSSES

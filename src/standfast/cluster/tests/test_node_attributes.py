@@ -4,7 +4,6 @@ import pytest
 
 from standfast.cluster.attributes.write_queue import list_local_attributes
 from standfast.cluster.participant_events import AttributeSubmitted
-from standfast.cluster.replication.feature_level import find_required_feature_level
 from standfast.cluster.state import MemberStatus
 from standfast.cluster.store.store_replication import is_store_durable
 from standfast.cluster.tests.test_durable_store import THREE, Cluster
@@ -47,7 +46,6 @@ def test_transient_value_hides_durable_one_until_the_node_departs(cluster, event
     cluster.write(2, "durable", kind=DURABLE, by=3)
     cluster.tell(*events)
     assert cluster.get_placed() == {2: {"a": value}}
-    assert find_required_feature_level(cluster.state()).level == 3
 
 
 def test_cold_start_keeps_empty_durable_value_and_deletion_that_a_node_missed(cluster):

@@ -1,10 +1,8 @@
 """The maintenance of one node, and the probes of an unfreeze, on the complete state machine of each node."""
 
 import pytest
-from msgspec.structs import replace
 
 from standfast.cluster.forecast.move_plan import forecast_node_maintenance
-from standfast.cluster.maintenance.freeze_requests import needs_survey
 from standfast.cluster.maintenance.node_marks import list_active_marks
 from standfast.cluster.maintenance.requests import describe_wait
 from standfast.cluster.participant_events import RequestAbandoned, RequestSubmitted
@@ -83,13 +81,6 @@ def test_crash_during_a_plain_freeze_is_subject_to_the_recovery_policy():
     del cluster.world.machines[2].truth["service:a"]
     cluster.tell("ask -U service:a by=1")
     assert cluster.state.service("service:a").state is ServiceState.DISABLED
-
-
-def test_earlier_protocol_neither_probes_nor_holds():
-    cluster = start_on_node2()
-    switch(cluster, 2, "on")
-    old = replace(cluster.state, protocol=4)
-    assert (list_active_marks(old), needs_survey(old, old.service("service:a"))) == ({}, False)
 
 
 def test_unfreeze_of_a_clone_leaves_the_copy_in_maintenance_alone():

@@ -6,15 +6,15 @@ import zlib
 import pytest
 from msgspec.structs import replace
 
-from standfast.cluster.entry import Barrier, Entry, Inventory, Open, decode, encode
+from standfast.cluster.entry import Barrier, Entry, Inventory, Open, encode
 from standfast.cluster.replication import packed_entries
-from standfast.cluster.replication.packed_entries import PLAIN_BYTES_MAX, pack_entry, unpack_entry
-from standfast.cluster.replication.replica import find_common_protocol
+from standfast.cluster.replication.packed_entries import pack_entry, unpack_entry
+from standfast.cluster.replication.replica import find_common_protocol, has_all_hellos
 from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.decoding import UnreadableError
 from standfast.ids import Incarnation, NodeId, ServiceName
-from standfast.wire.protocol_versions import PACKED_SINCE
+from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
 
 LONG = Inventory(
     incarnation=Incarnation("a"),
@@ -27,39 +27,24 @@ def barrier(packed: bytes) -> bytes:
 
 
 def test_long_entry_becomes_short_and_is_read_as_it_was() -> None:
-    message = pack_entry(LONG, PACKED_SINCE)
+    message = pack_entry(LONG)
     assert message is not None
     assert len(message) < len(encode(LONG)) // 5
     assert unpack_entry(message) == LONG
-
-
-def test_earlier_release_counts_a_compressed_entry_and_passes_over_it() -> None:
-    message = pack_entry(LONG, PACKED_SINCE)
-    assert message is not None
-    read = decode(message)
-    assert isinstance(read, Barrier)
-    assert (read.number, read.incarnation) == (0, "")
 
 
 @pytest.mark.parametrize(
     "entry", [Open(view_id=1, nodes=(NodeId(1),)), Barrier(number=3, incarnation=Incarnation("a"))]
 )
 def test_short_entry_goes_as_it_is(entry: Entry) -> None:
-    message = pack_entry(entry, PACKED_SINCE)
+    message = pack_entry(entry)
     assert message == encode(entry)
     assert unpack_entry(message) == entry
 
 
-def test_nothing_is_compressed_for_an_earlier_release_and_what_it_cannot_take_is_not_sent() -> None:
-    assert len(encode(LONG)) > PLAIN_BYTES_MAX
-    assert pack_entry(LONG, 1) is None
-    short = replace(LONG, running=LONG.running[:10_000])
-    assert decode(pack_entry(short, 1)) == short
-
-
 def test_what_cannot_be_compressed_enough_is_not_sent() -> None:
     noise = random.Random(1).randbytes(16 * 1024 * 1024).hex()
-    assert pack_entry(replace(LONG, incarnation=Incarnation(noise)), PACKED_SINCE) is None
+    assert pack_entry(replace(LONG, incarnation=Incarnation(noise))) is None
 
 
 @pytest.mark.parametrize("packed", [b"no zlib", zlib.compress(encode(LONG))[:-9], zlib.compress(b"[]")])
@@ -74,7 +59,7 @@ def test_entry_that_unpacks_to_more_than_anybody_packs_is_unreadable(monkeypatch
         unpack_entry(barrier(zlib.compress(encode(LONG))))
 
 
-def test_everybody_in_the_view_has_to_have_said_what_he_speaks() -> None:
+def test_common_protocol_is_the_floor_while_a_hello_is_missing() -> None:
     story = ClusterStory()
     for command in ("nodes 1 2", "service web", "begin"):
         story.narrator(command)
@@ -83,6 +68,9 @@ def test_everybody_in_the_view_has_to_have_said_what_he_speaks() -> None:
     session = daemon.session
     one, two = session.hellos
     assert find_common_protocol(session) == PROTOCOL_VERSION
-    assert find_common_protocol(replace(session, hellos=(one, replace(two, protocol=1)))) == 1
-    assert find_common_protocol(replace(session, hellos=(one,))) == 1
-    assert find_common_protocol(replace(session, view=None)) == 1
+    assert has_all_hellos(session)
+    assert (
+        find_common_protocol(replace(session, hellos=(one, replace(two, protocol=1)))) == PROTOCOL_VERSION_MIN
+    )
+    for incomplete in (replace(session, hellos=(one,)), replace(session, view=None)):
+        assert (has_all_hellos(incomplete), find_common_protocol(incomplete)) == (False, PROTOCOL_VERSION_MIN)

@@ -140,20 +140,15 @@ def test_failed_check_of_what_does_not_run_is_no_news() -> None:
     assert failing.get_service(WEB).phase is Phase.RUNNING
 
 
-def test_part_that_runs_again_is_told_only_where_all_members_understand_it() -> None:
+def test_part_that_runs_again_is_reported() -> None:
     node = synced()
     state = node.session.state
     assert state is not None
     own_work = record_partial_stop(record_partial_stop(node.own_work, WEB, "its disk is full"), WEB, "")
     services = tuple(replace(r, flags=int(Flag.PARTIAL)) for r in state.services)
-    told = {
-        protocol: reconcile(
-            replace(state, services=services, protocol=protocol), node.session.me, own_work, MAY
-        ).entries
-        for protocol in (1, 2)
-    }
+    entries = reconcile(replace(state, services=services), node.session.me, own_work, MAY).entries
     whole = PartiallyStopped(service=WEB, generation=state.services[0].generation)
-    assert told == {1: (), 2: (Observation(incarnation=node.session.me.incarnation, fact=whole),)}
+    assert entries == (Observation(incarnation=node.session.me.incarnation, fact=whole),)
 
 
 def test_node_that_the_state_does_not_count_as_a_member_in_this_life_does_nothing() -> None:

@@ -165,10 +165,9 @@ def test_asynchronous_standby_beyond_the_lag_limit_cannot_take_over():
     ]
 
 
-@pytest.mark.parametrize(("protocol", "nodes"), [(5, "a, b"), (6, "a")])
-def test_comparison_names_only_the_absent_copies(protocol, nodes):
-    election = elect_by_comparison("ab", {"b": ReplicaReport()}, protocol)
-    assert election.obstacle == ReasonCode.REPLICA_AWAITS_ALL(nodes=nodes)
+def test_comparison_names_only_the_absent_copies():
+    election = elect_by_comparison("ab", {"b": ReplicaReport()})
+    assert election.obstacle == ReasonCode.REPLICA_AWAITS_ALL(nodes="a")
 
 
 @pytest.mark.parametrize(

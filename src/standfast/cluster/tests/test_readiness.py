@@ -6,11 +6,9 @@ from msgspec import json
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.forecast.failure_forecast import forecast_node_failure
 from standfast.cluster.forecast.move_plan import forecast_moves
-from standfast.cluster.membership import negotiate_protocol
 from standfast.cluster.participant_events import AttributeSubmitted, ReadinessChecked
 from standfast.cluster.services.readiness import (
     ReadinessReported,
-    apply_readiness_report,
     build_readiness_report,
 )
 from standfast.cluster.state import DrainRequest
@@ -200,11 +198,3 @@ def test_only_changes_enter_the_log_and_results_survive_a_daemon_restart():
     )
     cluster.tell("daemon 2 dies", "daemon 2 starts")
     assert cluster.state.member(2).readiness == (make_result(),)
-
-
-def test_earlier_protocol_has_no_results():
-    cluster = ConstrainedCluster(WEB)
-    report(cluster, 2, make_result())
-    state = negotiate_protocol(cluster.state, 4)
-    assert state.member(2).readiness == ()
-    assert apply_readiness_report(state, ReadinessReported(changed=(READY,)), state.member(2)) is state

@@ -8,11 +8,10 @@ from zlib import crc32
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from msgspec.structs import replace
+from msgspec import json
 
 import standfast
-from standfast.cluster.entry import Decision, Joiner, Snapshot, decode, encode
-from standfast.cluster.membership import negotiate_protocol
+from standfast.cluster.entry import Decision, decode, encode
 from standfast.cluster.proposal import Tick
 from standfast.cluster.state import digest
 from standfast.cluster.tests.test_late_entries import state_after
@@ -38,17 +37,10 @@ def make_reason(code: ReasonCode, text: str) -> Reason:
     return code(**{name: values.get(name, text) for name in list_arguments(code.value)})
 
 
-def send_snapshot(state, joiner_protocol: int, view_protocol: int) -> bytes:
-    joiner = Joiner(nodeid=3, incarnation="", boot_id="", protocol=joiner_protocol)
-    snapshot = Snapshot(view_id=1, as_of=0, joiners=(joiner,), synced=(), state=state, now_ms=0, wall_s=0)
-    return encode(snapshot, view_protocol)
-
-
-def test_every_code_has_a_legacy_string_that_identifies_it():
-    assert {code.name: list_arguments(code.value) for code in ReasonCode} == {
-        name: list_arguments(text) for name, text in LEGACY_TEXTS.items()
-    }
-    reasons = [make_reason(code, "word") for code in ReasonCode]
+def test_every_legacy_string_identifies_its_code():
+    codes = [ReasonCode[name] for name in LEGACY_TEXTS]
+    assert [list_arguments(code.value) for code in codes] == list(map(list_arguments, LEGACY_TEXTS.values()))
+    reasons = [make_reason(code, "word") for code in codes]
     assert [decode_reason(to_legacy_text(reason)) for reason in reasons] == reasons
 
 
@@ -87,7 +79,7 @@ def test_rewording_changes_no_digest(monkeypatch):
         state = state_after("ask -r web by=1 on=3", "dies 3", "time 60000", "ask -e absent by=1")
         assert state.fence.history
         assert state.outcomes[-1].text
-        return str(state.service("web").because), [digest(replace(state, protocol=n)) for n in (1, 2, 3)]
+        return str(state.service("web").because), digest(state)
 
     text, digests = run()
     for code in ReasonCode:
@@ -95,31 +87,12 @@ def test_rewording_changes_no_digest(monkeypatch):
     assert run() == (f"reworded {text}", digests)
 
 
-@pytest.mark.parametrize(("protocol", "sent"), [(2, b'"its machine was restarted"'), (3, b"OWNER_REBOOTED")])
-def test_entry_is_encoded_for_the_oldest_node(protocol, sent):
+def test_entry_is_sent_with_codes_and_also_read_with_sentences():
     decision = Decision(view_id=1, now_ms=0, wall_s=0, proposals=(Tick(because=ReasonCode.OWNER_REBOOTED()),))
-    assert sent in encode(decision, protocol)
-    assert decode(encode(decision, protocol)) == decision
-
-
-def test_snapshot_is_encoded_for_its_joiners():
-    state = state_after()
-    assert b"BEST_NODE" in send_snapshot(state, joiner_protocol=3, view_protocol=1)
-    assert b"\\u001f" not in send_snapshot(state, joiner_protocol=2, view_protocol=3)
-
-
-def test_nodes_agree_on_an_ambiguous_reason_after_an_upgrade():
-    state = negotiate_protocol(state_after(), 2)
-    record = replace(state.services[0], because=ReasonCode.TEXT(text="its node was fenced"))
-    computed = replace(state, services=(record,))
-    received = decode(send_snapshot(computed, 3, 3)).state
-    assert received.services != computed.services
-    assert digest(received) == digest(computed)
-    upgraded = [negotiate_protocol(copy, 3) for copy in (computed, received)]
-    assert upgraded[0].protocol == 3
-    assert digest(upgraded[0]) == digest(upgraded[1])
+    assert b"OWNER_REBOOTED" in encode(decision)
+    assert decode(encode(decision)) == decode(json.encode(decision, enc_hook=to_legacy_text)) == decision
 
 
 def test_legacy_table_is_frozen():
-    """Update the checksum only for an added row: changing an existing one breaks mixed-release clusters."""
+    """Old files and the previous release use these sentences."""
     assert crc32(repr((ARGUMENT_PATTERNS, LEGACY_TEXTS)).encode()) == 4286281723

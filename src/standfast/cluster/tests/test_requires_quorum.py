@@ -20,7 +20,6 @@ from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.cluster.tests.constrained_cluster import load_config
 from standfast.cluster.tests.story_world import state_of
 from standfast.membership.view import View
-from standfast.wire.protocol_versions import NEWCOMER_SINCE
 
 DOMAINS = "".join(
     f'<failoverdomain name="on{n}" ordered="1" nofailback="1"><failoverdomainnode name="node{n}" priority="1"/>'
@@ -484,8 +483,7 @@ def test_node_that_has_just_booted_keeps_what_it_started_after_a_fencing():
     assert "node 1 stops" not in cluster.tell("heal")
 
 
-@pytest.mark.parametrize("is_mixed", [False, True])
-def test_both_nodes_choose_the_winner_that_the_oldest_release_chooses(is_mixed):
+def test_both_nodes_choose_the_same_winner_of_a_merge():
     cluster = UnfencedCluster(VIP)
     boot_behind_slow_port(cluster, 1)
     view = View(view_id=99, members=(1, 2), joined=(1, 2), left=(), hosts=(1, 2))
@@ -493,10 +491,9 @@ def test_both_nodes_choose_the_winner_that_the_oldest_release_chooses(is_mixed):
     (first, (newcomer,)), (second, (holder,)) = (
         log.on_view(session, view, session.anchor_ms) for session in sessions
     )
-    holder = replace(holder, protocol=NEWCOMER_SINCE - is_mixed)
     for session in (first, second):
         merged = log.on_message(log.on_message(session, 1, newcomer, 0), 2, holder, 0)
-        assert merged.synced == ((1,) if is_mixed else (2,))
+        assert merged.synced == (2,)
 
 
 def test_merge_keeps_a_fenced_dependent_and_the_update_of_the_other_node():

@@ -1,6 +1,5 @@
 """What could start nowhere is tried again as soon as a link or a mount of some node has changed."""
 
-import pytest
 from msgspec.structs import replace
 
 from standfast.cluster.apply import apply_observation
@@ -48,17 +47,8 @@ def test_what_waits_is_tried_again_when_a_link_or_a_mount_has_changed() -> None:
     assert not waits(told(first, "b"))
 
 
-@pytest.mark.parametrize(("protocol", "delayed"), [(6, ["service:db", "service:vip"]), (7, ["service:db"])])
-def test_first_report_of_a_daemon_retries_only_services_that_need_no_fencing(
-    protocol: int, delayed: list[str]
-) -> None:
+def test_first_report_of_a_daemon_retries_only_services_that_need_no_fencing() -> None:
     state = ConstrainedCluster('<service name="db"/><service name="vip" requires="quorum"/>').state
     services = tuple(replace(service, retry_at_ms=FAR_MS) for service in state.services)
-    state = told(replace(state, services=services, protocol=protocol), "a")
-    assert [service.name for service in state.services if service.retry_at_ms is not None] == delayed
-
-
-def test_nothing_of_it_is_in_the_state_while_a_node_of_an_earlier_release_is_there() -> None:
-    old = replace(waiting(), protocol=1)
-    assert told(told(old, "a"), "b").members == told(old, "a").members
-    assert waits(told(told(old, "a"), "b"))
+    state = told(replace(state, services=services), "a")
+    assert [service.name for service in state.services if service.retry_at_ms is not None] == ["service:db"]

@@ -11,13 +11,11 @@ from standfast.cluster.fencing.watchdog_proof import (
     build_watchdog_proof,
     is_in_watchdog_drill,
     is_watchdog_proven,
-    needs_watchdog_drill,
 )
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.conf.model import FenceStep
 from standfast.fencing.device_trust import explain_distrusted_method
 from standfast.fencing.requested_fencing import Cut
-from standfast.wire.protocol_versions import WATCHDOG_DRILL_SINCE
 from standfast.wire.reasons import NO_REASON
 from standfast.wire.storage import Condition, StorageItem, StorageKind
 
@@ -67,26 +65,20 @@ def test_defective_watchdog_is_reported_but_still_fences_until_a_drill_succeeds(
     assert list_distrusted_devices(pass_drill(state), 3) == ()
 
 
-def test_earlier_protocol_stores_no_proof_and_asks_for_no_drill() -> None:
-    state = replace(use_watchdog(ConstrainedCluster().state, "softdog"), protocol=WATCHDOG_DRILL_SINCE - 1)
-    assert (pass_drill(state), needs_watchdog_drill(state, state.node(3))) == (state, False)
-
-
 @pytest.mark.parametrize(
-    ("step", "changes", "protocol", "is_postponed"),
+    ("step", "changes", "is_postponed"),
     [
-        (STEP, {}, WATCHDOG_DRILL_SINCE, True),
-        (STEP, {}, WATCHDOG_DRILL_SINCE - 1, False),
-        (STEP, {"drill": False}, WATCHDOG_DRILL_SINCE, False),
-        (STEP, {"until_ms": 10**9}, WATCHDOG_DRILL_SINCE, False),
-        (replace(STEP, agent="fence_disk"), {}, WATCHDOG_DRILL_SINCE, False),
+        (STEP, {}, True),
+        (STEP, {"drill": False}, False),
+        (STEP, {"until_ms": 10**9}, False),
+        (replace(STEP, agent="fence_disk"), {}, False),
     ],
 )
 def test_watcher_postpones_its_reset_only_while_the_requester_will_verify_it(
-    step, changes, protocol, is_postponed
+    step, changes, is_postponed
 ) -> None:
     state = use_watchdog(ConstrainedCluster().state, "softdog", step)
     incarnation = state.member(3).incarnation
     request = replace(Cut(nodeid=3, incarnation=incarnation, by=1, because=NO_REASON, drill=True), **changes)
-    state = replace(state, protocol=protocol, fence=replace(state.fence, cuts=(request,)))
+    state = replace(state, fence=replace(state.fence, cuts=(request,)))
     assert is_in_watchdog_drill(state, 3, incarnation) is is_postponed

@@ -77,7 +77,7 @@ def _ping_quickly(link: LinkSettings) -> LinkSettings:
 
 
 def forbid_tuning(cluster: Cluster) -> Cluster:
-    """Return the configuration with the timeouts that the third release gives corosync."""
+    """Return the configuration without the tuning of `tune_timers`, whose timeouts are never longer."""
     totem = cluster.messaging.totem
     if not totem.is_tunable:
         return cluster

@@ -126,11 +126,6 @@ def compute_full_wait_s(cluster: Cluster, nodeid: int) -> int:
     return _build_plan(cluster, step).wait_s
 
 
-def uses_derived_lease(cluster: Cluster) -> bool:
-    """Return True if any node has a watchdog lease with lease_margin="auto"."""
-    return any(_has_derived_margin(step) for node in cluster.nodes for step in _list_steps(node))
-
-
 class ShortLease(Struct, frozen=True):
     """A fence device whose lease can expire on a healthy node while the cluster recovers from another node's fault."""
 

@@ -4,11 +4,6 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.conf.corosync.corosync_conf import render_corosync_conf
-from standfast.conf.corosync.release_defaults import (
-    apply_current_defaults,
-    apply_second_release_defaults,
-    convert_to_second_release_defaults,
-)
 from standfast.conf.corosync.timers import (
     compute_detection_delay,
     compute_effective_token_ms,
@@ -19,6 +14,7 @@ from standfast.conf.corosync.timers import (
     tune_timers,
 )
 from standfast.conf.load import load
+from standfast.conf.messaging_build import read_base_totem_settings, read_token_and_coefficient_ms
 
 
 def read(settings="", nodes=2, links=1):
@@ -63,15 +59,13 @@ def detection_ms(cluster):
 def test_defaults_detect_a_failure_sooner_and_tolerate_the_same_stalls(links, expected_ms):
     loaded = read(links=links)
     new, root = loaded.cluster, loaded.document.root
-    old = apply_second_release_defaults(new, root)
+    messaging = replace(
+        new.messaging, totem=read_base_totem_settings(root)
+    )  # without the timers for two nodes
+    old = replace(new, token_ms=read_token_and_coefficient_ms(root)[0], messaging=messaging)
 
     assert (detection_ms(old), detection_ms(new)) == (6600, expected_ms)
     assert 4300 < compute_tolerance_with_derived_pings_ms(old) <= compute_stall_tolerance_ms(new) < 4600
-    assert apply_current_defaults(old, root) == new
-    assert (convert_to_second_release_defaults(old, root), convert_to_second_release_defaults(new, root)) == (
-        old,
-        new,
-    )
 
 
 @pytest.mark.parametrize("links", [1, 2])
@@ -104,7 +98,7 @@ def test_explicit_timers_keep_their_values(settings, nodes):
     assert tuned.token_ms == loaded.cluster.token_ms
     assert replace(tuned.messaging.totem, links=totem.links) == totem
     assert loaded.cluster.messaging.totem.consensus_ms is None
-    assert apply_second_release_defaults(loaded.cluster, loaded.document.root) == loaded.cluster
+    assert totem == read_base_totem_settings(loaded.document.root)
 
 
 @pytest.mark.parametrize(

@@ -25,7 +25,6 @@ from standfast.operations.daemon_client import ANSWER_S_MAX, extract_status
 from standfast.wire.attributes import SetAttribute
 from standfast.wire.control.config import Changes, GetChanges, Reconfigure
 from standfast.wire.control.protocol import Acknowledged, Answer, Call, GetStatus, Status
-from standfast.wire.protocol_versions import MAINTENANCE_SINCE
 from standfast.wire.steps.node_steps import AskDaemon, Inspect, NodeFacts, RelayedCall
 
 POLL_S = 0.2
@@ -107,7 +106,7 @@ class RemoteCoordinator:
 
     def check_live_change(self, status: Status) -> None:
         """Raise RefusedError if this node or another member runs an earlier release."""
-        if not self._relays_requests or status.protocol < MAINTENANCE_SINCE:
+        if not (self._relays_requests and status.has_state):
             raise RefusedError(
                 "this change restarts corosync on all nodes, which interrupts the services unless all are upgraded",
                 code="live-change",

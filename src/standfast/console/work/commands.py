@@ -21,7 +21,7 @@ from standfast.console.work.task_access import format_masked_command
 from standfast.console.work.tasks import RunningTask, TaskManager, TaskOutcome
 from standfast.wire.management.bulk import is_bulk_capable
 from standfast.wire.management.ricci import CommandExited, InterruptCommand, Output, Right, RunCommand
-from standfast.wire.protocol_versions import BULK_SINCE, SAFE_DEFAULTS_SINCE
+from standfast.wire.protocol_versions import SAFE_DEFAULTS_SINCE
 
 SILENCE_S_MAX = 3600.0  # some commands wait long, such as for a machine that boots
 COMMAND_CHARS_MAX = 64 * 1024  # all arguments together
@@ -59,7 +59,7 @@ class CommandRunner:
         call = build_command_call(arguments, asker, stdin)
         self._clusters.get(cluster)
         status = self._clusters.get_status(cluster).status
-        is_cancellable = status is not None and status.protocol >= BULK_SINCE and is_bulk_capable(arguments)
+        is_cancellable = status is not None and is_bulk_capable(arguments)
 
         async def work(progress: RunningTask) -> TaskOutcome:
             return await self.run_streaming(

@@ -20,7 +20,6 @@ from standfast.monitoring.daemon_poll import PollResult
 from standfast.monitoring.node_notifications import (
     NodeAlertState,
     list_occurrences,
-    list_senders,
     update_alert_state,
 )
 from standfast.monitoring.tests.looks import DEAD, look, lose_node, service
@@ -366,24 +365,6 @@ def test_warning_is_resolved_only_when_it_has_ended(before, after, sent) -> None
     found = told((0, fail_deliveries(*before)), (30, fail_deliveries(*after)), (90, fail_deliveries()))
     assert [text for at_s, text in found if 30 <= at_s < 90] == sent
     assert 2 * sum(text.startswith("resolved: ") for _, text in found) == len(found)
-
-
-@pytest.mark.parametrize(
-    ("releases", "check", "sender"),
-    [
-        ("old new new", Check.DNS, "vapp1"),
-        ("old new new", Check.DISK_SLOW, "vapp2"),
-        ("new old new", Check.DISK_SLOW, "vapp1"),
-        ("new old new", Check.DISK_FAILURE, "vapp3"),
-        ("new old new", Check.ALERT_SERVICE, "vapp3"),
-    ],
-)
-def test_earlier_release_counts_as_a_sender_only_if_it_would_send(releases, check, sender) -> None:
-    status = warn(look(me=3, joined=(1, 1, 1)), check).status
-    nodes = tuple(
-        replace(node, release=name) for node, name in zip(status.nodes, releases.split(), strict=True)
-    )
-    assert list_senders(replace(status, nodes=nodes, protocol=5))[0] == sender
 
 
 def test_tolerated_stall_is_no_event() -> None:

@@ -11,7 +11,6 @@ from standfast.cluster.attributes.values import get_attribute_key
 from standfast.cluster.attributes.write_queue import list_local_attributes
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import AttributeSubmitted
-from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
 from standfast.cluster.replication.replica import get_coordinator
 from standfast.cluster.store.store_replication import is_store_durable
 from standfast.conf.syntax.attribute_syntax import describe_invalid_attribute
@@ -20,7 +19,6 @@ from standfast.errors import RefusedError
 from standfast.node.files.attribute_file import SavedAttributes, read_saved_attributes, save_attributes
 from standfast.node.files.node_paths import NodePaths
 from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute
-from standfast.wire.protocol_versions import CLONES_SINCE
 
 UNCONFIRMED_MAX = 1024
 _TRANSIENT_KINDS = (AttributeKind.TRANSIENT, AttributeKind.PRIVATE)
@@ -79,7 +77,7 @@ class AttributeWriter:
             return "this node has no quorum"
         if node.session.state is None or node.session.evicted:
             return "this node is not a cluster member"
-        return describe_unmet_requirement(Requirement(CLONES_SINCE, "node attributes"), node.session.state)
+        return ""
 
     def submit(self, attribute: NodeAttribute) -> None:
         """Begin a write, which local reads then include. Raises RefusedError if it is invalid.

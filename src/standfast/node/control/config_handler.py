@@ -7,12 +7,11 @@ from typing import assert_never
 from msgspec.structs import replace
 
 from standfast.cluster.config.staging import describe_config_wait
-from standfast.cluster.entry import Request
+from standfast.cluster.entry import ENTRY_BYTES_MAX, Request
 from standfast.cluster.explanation.lone_node_status import describe_lone_change
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.replication.feature_level import describe_unsupported_config
-from standfast.cluster.replication.packed_entries import get_message_size_limit, pack_entry
-from standfast.cluster.replication.replica import find_common_protocol
+from standfast.cluster.replication.packed_entries import pack_entry
 from standfast.cluster.state import ConfigRequest, HaltRequest, Outcome
 from standfast.cluster.store.lone_updates import can_absent_nodes_start, is_lone_update
 from standfast.cluster.store.outdated_leases import list_nodes_with_outdated_leases
@@ -30,7 +29,7 @@ from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.messages.overrides import describe_outdated_leases
 from standfast.node.agents.discovery import format_validator_version
-from standfast.node.agreed_timers import adapt_config_to_oldest_release, get_effective_config
+from standfast.node.agreed_timers import get_effective_config
 from standfast.node.control.config_archive import ConfigArchiveReader
 from standfast.node.control.config_plan import list_missing_journals, plan_config_update
 from standfast.node.control.control_socket import ReplyCallback
@@ -45,7 +44,6 @@ from standfast.wire.control import config
 from standfast.wire.control.check_trial import CheckResult
 from standfast.wire.control.protocol import Answer, Failure, Progress
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import FULL_STOP_SINCE, HEALTH_SINCE, PACKED_SINCE
 
 WAIT_NOTICE_S = 4.0  # at this interval, a pending update reports any change in what it waits for
 CONFIG_SHARE = 4  # a configuration may fill a quarter of a message: the state also holds the active one
@@ -160,10 +158,7 @@ class ConfigHandler:
             reply(rejection)
             return
         session = self._get_participant().session
-        cluster = adapt_config_to_oldest_release(cluster, loaded.document, session.state)
-        is_for_all = (
-            not loaded.lacks_agents and session.state is not None and session.state.protocol >= HEALTH_SINCE
-        )
+        is_for_all = not loaded.lacks_agents and session.state is not None
         request = ConfigRequest(
             id="",
             asked_by=self._me,
@@ -314,7 +309,7 @@ class ConfigHandler:
         if rejection is not None:
             reply(rejection)
             return None
-        return adapt_config_to_oldest_release(cluster, loaded.document, self._get_participant().session.state)
+        return cluster
 
     async def _check_added_conflicts(self, document: str, new: Cluster) -> config.UpdateRejected | None:
         old = self._get_active_config()
@@ -373,8 +368,8 @@ class ConfigHandler:
         self, reply: ReplyCallback, submit: SubmitRequest, when_left: Callable[[ReplyCallback], None]
     ) -> None:
         state = self._get_participant().session.state
-        if state is None or state.protocol < FULL_STOP_SINCE:
-            text = "a node is still joining or runs an older release; run on each node: standfast node stop"
+        if state is None:
+            text = "this node is still joining; try again, or run on each node: standfast node stop"
             reply(Failure(code="request-failed", text=text))
             return
         if state.halt is not None and state.halt.begun and not state.halt.failure:
@@ -391,10 +386,7 @@ class ConfigHandler:
         submit(lambda number: replace(request, id=number), settle)
 
     async def _check_size(self, request: ConfigRequest | HaltRequest) -> str | None:
-        protocol = find_common_protocol(self._get_participant().session)
-        return await run_in_thread_if_large_input(
-            request.document, lambda: check_config_size(request, protocol)
-        )
+        return await run_in_thread_if_large_input(request.document, lambda: check_config_size(request))
 
     def _check_live_update(self, new: Cluster) -> config.UpdateRejected | None:
         session = self._get_participant().session
@@ -444,15 +436,10 @@ class ConfigHandler:
         )
 
 
-def check_config_size(request: ConfigRequest | HaltRequest, protocol: int) -> str | None:
-    """Return an error if the configuration is too large for a log message in the cluster's `protocol`, otherwise None."""
-    payload, size_limit = (
-        pack_entry(Request(view_id=2**53, request=request), protocol),
-        get_message_size_limit(protocol) // CONFIG_SHARE,
-    )
+def check_config_size(request: ConfigRequest | HaltRequest) -> str | None:
+    """Return an error if the configuration is too large for a log message, otherwise None."""
+    payload = pack_entry(Request(view_id=2**53, request=request))
+    size_limit = ENTRY_BYTES_MAX // CONFIG_SHARE
     if payload is not None and len(payload) <= size_limit:
         return None
-    remedy = "shorten it"
-    if protocol < PACKED_SINCE:
-        remedy = f"{remedy}, or upgrade every node first"
-    return f"the configuration is too long: the replicated log accepts at most {size_limit} bytes; {remedy}"
+    return f"the configuration is too long: the replicated log accepts at most {size_limit} bytes; shorten it"

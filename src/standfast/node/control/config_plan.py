@@ -23,7 +23,6 @@ from standfast.node.agreed_timers import get_effective_config
 from standfast.node.control.failover_warnings import list_missing_failovers
 from standfast.node.services.address_lifetimes import normalize_address
 from standfast.resources.endpoint import list_endpoints
-from standfast.resources.legacy.reconfig import restrict_reconfig
 from standfast.resources.order import stop_order
 from standfast.resources.resource import Finding, ServiceTrees, describe_missing_resources
 from standfast.resources.stop_rule_text import describe_stop_timeouts
@@ -33,7 +32,6 @@ from standfast.wire.control.check_trial import CheckResult
 from standfast.wire.control.config_plan import Plan, ServicePlan
 from standfast.wire.gfs2_journals import list_journal_warnings
 from standfast.wire.health import Check
-from standfast.wire.protocol_versions import IN_PLACE_SINCE
 from standfast.wire.steps.postgresql_losses import describe_unfenced_failover
 
 _PASSIVE_TYPES = select_builtin_types(Trait.PASSIVE) | {"action"}
@@ -61,7 +59,7 @@ def plan_config_update(
         state,
         request,
         _index_trees(old),
-        _build_trees_for_owner_release(state, new),
+        _index_trees(new),
         unloadable,
         checks=checks,
     )
@@ -79,7 +77,7 @@ def plan_config_update(
         *plan.needs,
         *dict.fromkeys(_list_new_findings(old, new)),
         *list_missing_journals(state, cluster),
-        *list_missing_failovers(state.config, cluster, state.protocol),
+        *list_missing_failovers(state.config, cluster),
         *_describe_overlap_risks(state.config, cluster),
         *_describe_unfenced_databases(cluster, databases),
     )
@@ -187,16 +185,6 @@ def _collect_unfenced_programs(cluster: Cluster) -> set[tuple[ServiceName, str]]
 
 def _describe_corosync_changes(old: Cluster, new: Cluster) -> tuple[str, ...]:
     return (*describe_failover_time(old, new), *describe_reloadable_changes(old, new))
-
-
-def _build_trees_for_owner_release(state: ClusterState, forest: ServiceTrees) -> Trees:
-    """Return each service's tree as its owner will see it: an older release restarts for more attributes."""
-    older = {member.nodeid: member.protocol for member in state.members if member.protocol < IN_PLACE_SINCE}
-    on_older = {r.name: older[r.owner] for r in state.services if r.owner is not None and r.owner in older}
-    return {
-        name: restrict_reconfig(root, forest.overridden_types, on_older[name]) if name in on_older else root
-        for name, root in _index_trees(forest).items()
-    }
 
 
 def _explain_step(planned: ServicePlan, unloadable: Mapping[ServiceName, str]) -> str:

@@ -9,19 +9,18 @@ from standfast.alerting.problem_builder import format_names
 from standfast.conf.checks.quorum_services import select_quorum_candidates
 from standfast.conf.model import Cluster, list_allowed_nodes
 from standfast.ids import ServiceName
-from standfast.wire.protocol_versions import REQUIRES_QUORUM_SINCE
 
 _ADD_DEVICE = "add one with: standfast fence device add"
 
 
-def list_missing_failovers(old: Cluster, new: Cluster, protocol: int) -> list[str]:
+def list_missing_failovers(old: Cluster, new: Cluster) -> list[str]:
     """Return warnings about the services that a change adds without a failover, or deprives of it.
 
     requires=quorum is suggested only where the cluster would accept it.
     """
     known = _index_unfenceable_hosts(old)
     hosts = {name: nodes for name, nodes in _index_unfenceable_hosts(new).items() if name not in known}
-    candidates = select_quorum_candidates(new, hosts) if protocol >= REQUIRES_QUORUM_SINCE else set()
+    candidates = select_quorum_candidates(new, hosts)
     warnings = []
     for names in filter(None, (sorted(candidates), sorted(hosts.keys() - candidates))):
         nodes = list(dict.fromkeys(node for name in names for node in hosts[name]))

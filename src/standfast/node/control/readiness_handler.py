@@ -29,7 +29,6 @@ from standfast.wire.control.readiness import (
     ReadinessAnswer,
     ReadinessQuestion,
 )
-from standfast.wire.protocol_versions import CHECK_TRIAL_SINCE, READINESS_SINCE
 from standfast.wire.readiness import FindingKind, Readiness, ServiceResult
 
 PROPOSED_SERVICES_MAX = 100  # in one plan, running services first; no more could be checked in its time
@@ -57,9 +56,6 @@ class ReadinessHandler:
         if state is None or not permission.may_act:
             text = "this node has no quorum, or is not synced; see: standfast status"
             reply(Failure(code="not-quorate", text=text))
-        elif permission.view_protocol < READINESS_SINCE:
-            text = "a member is not upgraded yet; see: standfast cluster version"
-            reply(Failure(code="upgrade-needed", text=text))
         else:
             self._tasks.create_task(run_handler(self._check_all_nodes(state, call, reply), reply))
 
@@ -94,7 +90,7 @@ class ReadinessHandler:
         pointers: set[tuple[ServiceName, str]] = set()
         if not (is_rollback or plan.refusals):
             pointers = await asyncio.to_thread(_list_new_pointers, state.config, new)
-        if not (targets or pointers) or state.protocol < READINESS_SINCE:
+        if not (targets or pointers):
             return plan
         names = list(dict.fromkeys(name for name, _ in (*sorted(pointers), *targets)))[:PROPOSED_SERVICES_MAX]
         questions = await asyncio.to_thread(self._build_questions, state, new, names)
@@ -208,7 +204,7 @@ def _explain_missing_result(state: ClusterState, node: ClusterNode) -> str:
     member = state.member(node.nodeid)
     if member is None or member.status is not MemberStatus.ONLINE:
         return "the node is offline"
-    return "a member is not upgraded yet" if state.protocol < CHECK_TRIAL_SINCE else "the node did not answer"
+    return "the node did not answer"
 
 
 def _list_new_pointers(old: Cluster, new: Cluster) -> set[tuple[ServiceName, str]]:

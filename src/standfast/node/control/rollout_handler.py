@@ -16,7 +16,6 @@ from standfast.node.control.control_socket import ReplyCallback
 from standfast.wire.control import rollout
 from standfast.wire.control.protocol import Failure
 from standfast.wire.control.rollout import ORDER_BYTES_MAX
-from standfast.wire.protocol_versions import ROLLOUT_SINCE
 
 RETURN_S_MAX = 10.0  # timeout for the delivery of a report, which a view change can lose
 
@@ -31,12 +30,7 @@ class RolloutHandler:
 
     def handle_call(self, call: rollout.RolloutCall, reply: ReplyCallback) -> None:
         """Handle a call, possibly replying later."""
-        refusal = (
-            self._check_availability()
-            if isinstance(call, rollout.GetRollout)
-            else self.check_change_allowed()
-        )
-        if refusal is not None:
+        if (refusal := self.check_availability()) is not None:
             reply(refusal)
             return
         match call:
@@ -60,16 +54,6 @@ class RolloutHandler:
         asyncio.get_running_loop().call_later(RETURN_S_MAX, self.answer_waiting_client, fact, False)
         self.send_report(fact)
 
-    def check_change_allowed(self) -> Failure | None:
-        """Return why this node cannot change a rollout now, or None if it can."""
-        if unable := self._check_availability():
-            return unable
-        # A joiner that has not sent its hello may run the first release, and would miss a report sent before its snapshot.
-        if compute_permission(self._get_participant()).view_protocol < ROLLOUT_SINCE:
-            text = "a joining node has not reported its release yet; try again, or see: standfast status"
-            return Failure(code="rollout-joining", text=text)
-        return None
-
     def send_report(self, fact: RolloutReported) -> None:
         """Send a rollout report to the cluster."""
         self._send(Observation(incarnation=self._get_participant().session.me.incarnation, fact=fact))
@@ -81,21 +65,12 @@ class RolloutHandler:
             self._waiting.remove(found)
             found[1](self._build_status(is_taken=is_taken))
 
-    def _check_availability(self) -> Failure | None:
+    def check_availability(self) -> Failure | None:
         """Return why this node can neither query nor change a rollout now, or None if it can."""
         node = self._get_participant()
-        state = node.session.state
-        if state is None or not compute_permission(node).may_act:
+        if node.session.state is None or not compute_permission(node).may_act:
             text = "this node has no quorum, or is not synced; see: standfast status"
             return Failure(code="not-quorate", text=text)
-        known = {m.nodeid: m.protocol for m in state.members if m.protocol < ROLLOUT_SINCE}
-        known |= {h.nodeid: h.protocol for h in node.session.hellos if h.protocol < ROLLOUT_SINCE}
-        if old := [state.name_of(nodeid) for nodeid in sorted(known)]:
-            text = (
-                f"an earlier release without rollout support runs on {', '.join(old)}; upgrade it: "
-                "docs/migrate/upgrading.md"
-            )
-            return Failure(code="rollout-release", text=text)
         return None
 
     def _build_status(self, *, is_taken: bool) -> rollout.RolloutStatus:

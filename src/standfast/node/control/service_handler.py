@@ -14,7 +14,6 @@ from standfast.cluster.replicas.switchover import find_copy_left_to_restart
 from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
 from standfast.cluster.replication.releases import get_min_protocol_for_type
 from standfast.cluster.state import (
-    ClusterState,
     DrainRequest,
     MaintenanceRequest,
     NodeMaintenanceRequest,
@@ -39,16 +38,10 @@ from standfast.services.state.proposal import ServiceRequest
 from standfast.wire.control import protocol as control
 from standfast.wire.control.maintenance import ChangeMaintenance, ChangeNodeMaintenance, MaintenanceAction
 from standfast.wire.control.reload import RestartPrimary, ServersReloaded
-from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
+from standfast.wire.control.replicas import ChangeReplica
 from standfast.wire.control.why_not_elsewhere import AlternativeNodes
 from standfast.wire.health import Check
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import (
-    DECLARATION_SINCE,
-    MAINTENANCE_SINCE,
-    NODE_MAINTENANCE_SINCE,
-    STORE_SINCE,
-)
 
 WAIT_NOTICE_S = 3.0  # after this long, a request to suspend or resume management says what it waits for
 SERVICE_CHARS_MAX = 255  # limit on a requested service name, which the cluster's answer repeats
@@ -168,13 +161,6 @@ class ServiceHandler:
         ):
             reply(build_invalid_value_failure("no such replicated copy; see: standfast replica status"))
             return
-        if call.action is ReplicaAction.DECLARE and (
-            unmet := describe_unmet_requirement(
-                Requirement(DECLARATION_SINCE, "a declaration of data"), state
-            )
-        ):
-            reply(control.Failure(code="upgrade-needed", text=unmet))
-            return
         request = ReplicaRequest(
             id=self._context.requests.allocate_id(), asked_by=self._context.nodeid, change=call
         )
@@ -182,12 +168,6 @@ class ServiceHandler:
 
     def change_maintenance(self, call: ChangeMaintenance, reply: ReplyCallback) -> None:
         """Begin or end maintenance mode, or probe the services for its end."""
-        state = self._context.get_participant().session.state
-        if state and (
-            unmet := describe_unmet_requirement(Requirement(MAINTENANCE_SINCE, "maintenance mode"), state)
-        ):
-            reply(control.Failure(code="upgrade-needed", text=unmet))
-            return
 
         def settle(outcome: Outcome) -> None:
             surveyed = self._context.get_participant().session.state
@@ -214,12 +194,6 @@ class ServiceHandler:
     def change_node_maintenance(self, call: ChangeNodeMaintenance, reply: ReplyCallback) -> None:
         """Begin or end the maintenance of a node, or answer with its forecast."""
         if (nodeid := self._context.resolve_node(call.nodename, reply)) is None:
-            return
-        state = self._context.get_participant().session.state
-        if state and (
-            unmet := describe_unmet_requirement(Requirement(NODE_MAINTENANCE_SINCE, "this request"), state)
-        ):
-            reply(control.Failure(code="upgrade-needed", text=unmet))
             return
 
         def settle(outcome: Outcome) -> None:
@@ -263,9 +237,7 @@ class ServiceHandler:
         if call.target is not None and target is None:
             return None
         state = self._context.get_participant().session.state
-        if isinstance(call, control.OperatePermanently) and (
-            failure := validate_permanent_operation(call, state)
-        ):
+        if isinstance(call, control.OperatePermanently) and (failure := validate_permanent_operation(call)):
             reply(failure)
             return None
         request = ServiceRequest(
@@ -308,17 +280,10 @@ class ServiceHandler:
         return "; ".join(dict.fromkeys(failures))
 
 
-def validate_permanent_operation(
-    call: control.OperatePermanently, state: ClusterState | None
-) -> control.Failure | None:
+def validate_permanent_operation(call: control.OperatePermanently) -> control.Failure | None:
     """Return why an operation cannot be made permanent; None if it can."""
     if call.operation not in STORED_OPERATIONS:
         return build_invalid_value_failure(
             f"{call.operation} cannot be permanent; only enable, disable, freeze and unfreeze can"
         )
-    unmet = (
-        ""
-        if state is None
-        else describe_unmet_requirement(Requirement(STORE_SINCE, "a permanent decision"), state)
-    )
-    return control.Failure(code="upgrade-needed", text=unmet) if unmet else None
+    return None

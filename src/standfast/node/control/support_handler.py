@@ -12,7 +12,6 @@ from standfast.ids import NodeId
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.wire.control import support
 from standfast.wire.control.protocol import LINE_BYTES_MAX, Failure, Progress
-from standfast.wire.protocol_versions import SUPPORT_SINCE
 
 # Timeout for the next chunk from any node; unfinished nodes then count as failed.
 SILENCE_S_MAX = 20.0
@@ -91,15 +90,9 @@ class _DiagnosticsCollection:
         self._parts: dict[NodeId, support.NodeSupportData] = {}
         self._unreported: list[str] = []
         here = () if session.view is None else session.view.members
-        supported = {h.nodeid for h in session.hellos if h.protocol >= SUPPORT_SINCE}
-        can_ask = supported >= set(here)  # an earlier release cannot decode the request
         for nodeid in sorted({*self._names, *here} - {session.me.nodeid}):
             if nodeid not in here:
                 self._finish_node(nodeid, error="its daemon is unreachable from this node")
-            elif not can_ask:
-                self._finish_node(
-                    nodeid, error="a node runs an earlier release that does not support remote collection"
-                )
             else:
                 self.waiting[nodeid] = []
 

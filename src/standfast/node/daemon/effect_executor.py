@@ -12,17 +12,16 @@ from msgspec.structs import replace
 from standfast.cluster import participant_effects, participant_events
 from standfast.cluster.config.staging import find_config_request
 from standfast.cluster.config.startup_offer import is_transient_rejection
-from standfast.cluster.entry import Entry, Request, Snapshot
+from standfast.cluster.entry import ENTRY_BYTES_MAX, Entry, Request, Snapshot
 from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.replication.feature_level import describe_unsupported_config
-from standfast.cluster.replication.packed_entries import get_message_size_limit, pack_entry
-from standfast.cluster.replication.replica import Session, find_common_protocol
+from standfast.cluster.replication.packed_entries import pack_entry
+from standfast.cluster.replication.replica import Session
 from standfast.cluster.state import PROTOCOL_VERSION, ClusterState, ConfigRequest
 from standfast.conf.model import Cluster
 from standfast.engine.contract import Engine
 from standfast.fencing.domain import CancelAttempt, StartAttempt
 from standfast.node.agents.discovery import AgentDiscovery, format_validator_version
-from standfast.node.agreed_timers import adapt_config_to_oldest_release
 from standfast.node.control.call_handler import CallHandler
 from standfast.node.corosync.live_reload import CorosyncReloader
 from standfast.node.daemon.exit_reason import Killed, Left, Refused, Restarting
@@ -45,7 +44,6 @@ from standfast.services.instance_index import (
 from standfast.services.state.handover import diff_service_resources
 from standfast.wire.control.config import Updated, UpdateRejected
 from standfast.wire.control.protocol import Answer
-from standfast.wire.protocol_versions import PACKED_SINCE
 
 MARGIN_S = 5.0  # for delivering the staging result; a late result fails the update
 
@@ -131,19 +129,12 @@ class EffectExecutor:
         if isinstance(entry, Request):
             requester = self._call_handler.requests.get_requester(entry.request.id)
             entry = replace(entry, operator=requester.text, requester=requester)
-        protocol = find_common_protocol(self._get_participant().session)
-        payload = pack_entry(entry, protocol)
+        payload = pack_entry(entry)
         if payload is not None and self._runtime.sender.enqueue(payload):
             return
         what = "no node can join" if isinstance(entry, Snapshot) else "it is dropped"
-        text = (
-            f"{type(entry).__name__} exceeds the replicated log's limit of "
-            f"{get_message_size_limit(protocol)} bytes: {what}"
-        )
-        remedy = "make cluster.conf shorter"
-        if protocol < PACKED_SINCE:
-            remedy = f"{remedy}, or upgrade every node first"
-        self._runtime.record_event("log.too-long", f"{text}; {remedy}")
+        text = f"{type(entry).__name__} exceeds the replicated log's limit of {ENTRY_BYTES_MAX} bytes: {what}"
+        self._runtime.record_event("log.too-long", f"{text}; make cluster.conf shorter")
 
     async def _stage_config(self, request: str, document: str) -> None:
         """Validate a proposed configuration on this node, stage it beside the active one, and report the result."""
@@ -268,7 +259,7 @@ async def load_proposed_config(
         return f"it is not valid here: {'; '.join(loaded.lines[:3])}"
     if unsupported := describe_unsupported_config(loaded.cluster, session.state):
         return unsupported
-    return adapt_config_to_oldest_release(loaded.cluster, loaded.document, session.state)
+    return loaded.cluster
 
 
 async def warm_config_caches(

@@ -40,7 +40,6 @@ from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.client_reachability import LookAround, NetworkProbe
 from standfast.wire.endpoints import FAILURES, EndpointCondition, EndpointResults
 from standfast.wire.paths import paths_under
-from standfast.wire.protocol_versions import PROBATION_SINCE, ROUTER_VERDICT_SINCE
 
 PAUSE_S = 0.1  # between two updates, so that many changes share a log entry
 PAUSE_PER_CHECK_S = 0.0003  # an update takes longer with more checks
@@ -126,7 +125,7 @@ class EndpointSubsystem(Subsystem):
                 run = record.generation, source.generation, record.restart_definition, record.awaits_restart
                 key = record.name, run, endpoint
                 check = earlier.get(key) or self._create_check(state, record, source, endpoint)
-                definition, last = get_checked_definition(state, record), self._reported.get(record.name)
+                definition, last = get_checked_definition(record), self._reported.get(record.name)
                 if key in earlier and record.pinned_to is not None and last and last.definition != definition:
                     check = check.begin_new_run(time.monotonic())  # the change may have restarted the server
                 self._checks[key] = check
@@ -136,8 +135,6 @@ class EndpointSubsystem(Subsystem):
                 check.may_recover = may_recover(state, endpoint)
                 self._share_answer(state, record, endpoint, check)
                 if (result := check.result) is not None:
-                    if state.protocol < PROBATION_SINCE:
-                        result = replace(result, since_s=0)
                     empty = EndpointResults(
                         record.generation, definition, {}, awaiting.generation if awaiting else 0
                     )
@@ -202,7 +199,7 @@ class EndpointSubsystem(Subsystem):
             return
         for name, nodeids in self._stale_copies.index_stale_copies(state, self._loop.time()).items():
             if (copy := state.service(name)) is not None:
-                empty = EndpointResults(copy.generation, get_checked_definition(state, copy), {})
+                empty = EndpointResults(copy.generation, get_checked_definition(copy), {})
                 results[name] = replace(results.get(name, empty), stale_copies=nodeids)
         if self._stale_timer is not None:
             self._stale_timer.cancel()
@@ -212,7 +209,7 @@ class EndpointSubsystem(Subsystem):
     def _add_router_results(self, results: dict[ServiceName, EndpointResults]) -> None:
         """Probe the router while any of these endpoints is disputed, and add the outcome to their results."""
         self._router.is_needed.clear()
-        if (state := self._state) is None or state.protocol < ROUTER_VERDICT_SINCE:
+        if (state := self._state) is None:
             return
         for record in filter(None, map(state.service, results)):
             own = results[record.name].by_name
@@ -256,7 +253,7 @@ class EndpointSubsystem(Subsystem):
 def _has_reported_result(state: ClusterState, record: ServiceRecord, endpoint: Endpoint) -> bool:
     """Return True if any node has a result for the endpoint from this run of the instance."""
     reports = filter(None, (member.endpoints.get(record.name) for member in state.members))
-    run = record.generation, get_checked_definition(state, record)
+    run = record.generation, get_checked_definition(record)
     return any(
         (report.generation, report.definition) == run and endpoint.name in report.by_name
         for report in reports

@@ -1,6 +1,5 @@
 """Stops and starts the service manager (rgmanager) of a running daemon. Membership and fencing are not affected."""
 
-import asyncio
 import logging
 from pathlib import Path
 
@@ -8,7 +7,6 @@ from standfast.cluster.leaving import find_manager_stop_obstacle
 from standfast.cluster.participant_events import ManagerSwitched
 from standfast.node.daemon.participant_loop import EventDispatcher
 from standfast.wire.control.protocol import Acknowledged, Answer, Failure, SwitchManager
-from standfast.wire.protocol_versions import MANAGER_SINCE
 
 logger = logging.getLogger(__name__)
 
@@ -36,19 +34,3 @@ class RgmanagerStartStopHandler:
         if call.stopped != node.own_work.manager_stopped:
             self._dispatcher.dispatch(ManagerSwitched(stopped=call.stopped))
         return Acknowledged()
-
-    def start_if_old_release_present(self) -> None:
-        """Start the manager in a cluster with an earlier release, which places services on every member.
-
-        A stop that stayed pending would evacuate this node when the last old node is upgraded.
-        """
-        node = self._dispatcher.participant
-        state = node.session.state
-        if node.own_work.manager_stopped and state is not None and state.protocol < MANAGER_SINCE:
-            asyncio.get_running_loop().call_soon(self._start_for_old_release)
-
-    def _start_for_old_release(self) -> None:
-        if self._dispatcher.participant.own_work.manager_stopped:
-            text = "a member runs an earlier release, so rgmanager starts together with cman"
-            logger.warning("manager.forced", extra={"text": text})
-            self.handle_call(SwitchManager(stopped=False))

@@ -56,7 +56,6 @@ class OperatorSubsystem(Subsystem):
         self._scripts.queue_matching_scripts()
         with DefectBoundary("recording an event"):
             self._rgmanager_log.log_changes()
-        self.manager_switch.start_if_old_release_present()
         self._status_watch.handle_state_change()
 
     @override

@@ -78,7 +78,7 @@ class RolloutSubsystem:
                 continue
             if (rollout.order.id, rollout.step) != last_step:
                 last_step, since_s = (rollout.order.id, rollout.step), monotonic()
-            if self.handler.check_change_allowed() is None:
+            if self.handler.check_availability() is None:
                 if monotonic() - since_s > rollout.order.limit_s:
                     why = f": {rollout.awaits}" if rollout.awaits else ""
                     self._stop_rollout(

@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.replication.replica import Identity
-from standfast.cluster.state import PROTOCOL_VERSION, ConfigRequest
+from standfast.cluster.state import ConfigRequest
 from standfast.conf.checks.findings import NOWHERE, fatal, render_finding
 from standfast.conf.load import load
 from standfast.conf.model import Cluster, ClusterNode
@@ -105,9 +105,7 @@ def load_startup_inputs(
             advice = "it was edited without raising config_version; the archived copy of that version is used instead"
             logger.warning("config.draft", extra={"file": str(paths.cluster_conf), "text": advice})
             config, document = active, archived.decode()
-    text = check_config_size(
-        ConfigRequest(id="", asked_by=node.nodeid, document=document, cluster=config), PROTOCOL_VERSION
-    )
+    text = check_config_size(ConfigRequest(id="", asked_by=node.nodeid, document=document, cluster=config))
     if text is not None:
         raise ConfError(f"{paths.cluster_conf}: {text}", code="conf-too-long")
     boot_id = BootId(read_boot_id(environ.get(BOOT_ID_VARIABLE, "")))

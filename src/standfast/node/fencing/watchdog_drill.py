@@ -21,11 +21,9 @@ from standfast.conf.corosync.timers import compute_effective_token_ms
 from standfast.conf.fencing.fence_agent_quirks import WATCHDOG
 from standfast.conf.fencing.self_fencing import MARGIN_MS, find_plan
 from standfast.conf.model import Cluster, ClusterNode
-from standfast.fencing.device_trust import DeviceEvidence
 from standfast.node.fencing.device_checks import IsMemberRunning
 from standfast.node.fencing.devices import FenceOperationResult
 from standfast.node.fencing.watcher import FALLBACK_DELAY_MS
-from standfast.wire.protocol_versions import WATCHDOG_DRILL_SINCE
 
 
 class WatchdogWait:
@@ -83,7 +81,7 @@ async def verify_watchdog_fencing(
         return done
     if await is_running(member, 0):
         defect = build_watchdog_defect(member, node.name, step)
-        return replace(done, ok=False, text=defect.text, evidence=_select_storable(before, defect))
+        return replace(done, ok=False, text=defect.text, evidence=(defect,))
     if not wait.is_drill:
         return done  # outside a drill the watcher may have caused the reset, which proves nothing about the device
     # The member may merely have been cut off during the drill. Its watcher resets it once it has noticed that.
@@ -91,9 +89,4 @@ async def verify_watchdog_fencing(
     await asyncio.sleep((postponed_ms + MARGIN_MS) / 1000)
     if wait.has_left_early:
         return done
-    return replace(done, evidence=_select_storable(before, build_watchdog_proof(member, step)))
-
-
-def _select_storable(before: ClusterState, evidence: DeviceEvidence) -> tuple[DeviceEvidence, ...]:
-    """Drop the evidence under an earlier protocol, in which a watcher does not postpone its reset."""
-    return (evidence,) if before.protocol >= WATCHDOG_DRILL_SINCE else ()
+    return replace(done, evidence=(build_watchdog_proof(member, step),))

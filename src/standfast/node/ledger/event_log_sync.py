@@ -22,7 +22,6 @@ from standfast.node.files.ledger import EventLogFiles
 from standfast.node.ledger.clock_difference import SKEW_MS, ClockOffsetEstimator
 from standfast.node.ledger.event_log_writer import now_ms
 from standfast.wire.ledger import DAY_MS, Gap, LedgerLine, encode_line, read_lines
-from standfast.wire.protocol_versions import LEDGER_SINCE, LONE_NODE_SINCE
 
 PAGE_BYTES = 256 * 1024  # uncompressed size of a page
 PAGE_BYTES_MAX = 8 * PAGE_BYTES  # limit on the uncompressed size of a received page
@@ -118,7 +117,7 @@ class EventLogSync:
         self._has_begun = True
         self._until_ms = now_ms()
         self._sources = sources
-        if sources and state.config.two_node and state.protocol >= LONE_NODE_SINCE:
+        if sources and state.config.two_node:
             self._tasks.create_task(self._share_split_and_request_page(state.name_of(sources[0])))
         else:
             self._request_page()
@@ -150,10 +149,10 @@ class EventLogSync:
             yield from (line for line in reversed(lines) if not line.told_by)
 
     def _get_state_if_sharing(self) -> ClusterState | None:
-        """Return the state if this node is an active member and all nodes support event log sharing, otherwise None."""
+        """Return the state if this node is an active member, otherwise None."""
         node = self._get_participant()
         state, allowed = node.session.state, compute_permission(node)
-        if state is None or min(state.protocol, allowed.view_protocol) < LEDGER_SINCE or not allowed.may_act:
+        if state is None or not allowed.may_act:
             return None
         return state if _is_online(state, self._nodeid) else None
 

@@ -20,7 +20,6 @@ from standfast.decoding import collapse_to_line
 from standfast.node.agreed_timers import get_effective_config
 from standfast.node.files.ledger import EventLogFiles
 from standfast.wire.ledger import DAEMON_STARTED, WOKE, LedgerLine
-from standfast.wire.protocol_versions import LEDGER_SINCE
 
 LINKS_LOST = "links.lost"
 NO_DETECTION_DELAY = DetectionDelay(
@@ -83,10 +82,6 @@ class EventLogWriter:
         if new is None or old is new or not isinstance(event, EntryDelivered):
             return
         if old is None:
-            if (
-                new.protocol < LEDGER_SINCE and not self._ledger.find_last_cluster_event_ms()
-            ):  # the cluster is being upgraded
-                self._ledger.add(ledger_lines.build_preexisting_service_lines(new, self._nodename, now_ms()))
             lines = ledger_lines.build_initial_lines(new, now_ms())
         else:
             lines = ledger_lines.build_ledger_lines(

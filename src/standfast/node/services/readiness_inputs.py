@@ -160,11 +160,6 @@ def add_findings(result: ServiceResult, findings: Iterable[ReadinessFinding]) ->
     return replace(result, findings=tuple(ranked[:FINDINGS_MAX]))
 
 
-def remove_finding_kinds(result: ServiceResult) -> ServiceResult:
-    """Return a result as protocol 5 has it."""
-    return replace(result, findings=tuple(replace(finding, kind="") for finding in result.findings))
-
-
 def limit_results(results: Iterable[ServiceResult]) -> tuple[ServiceResult, ...]:
     """Return the results sorted by name. Beyond DETAIL_BYTES_MAX, each keeps only its verdict and a short cause."""
     limited, size = [], 0

@@ -17,7 +17,6 @@ from standfast.conf.instances import get_configured_name, make_primary_name
 from standfast.ids import ServiceName
 from standfast.node.services.all_services import LocalServiceManager
 from standfast.services.state.record import Goal
-from standfast.wire.protocol_versions import REPLICA_CONDITIONS_SINCE
 from standfast.wire.replica_agent import ReplicaOrder, ReplicaReport, ReplicaState
 from standfast.wire.replica_slots import has_seen_slots
 
@@ -121,7 +120,7 @@ class SwitchoverPreparer:
 
     def _are_standbys_prepared(self, clone: ServiceName, primary: ReplicaReport) -> bool:
         state = self._get_participant().session.state
-        if state is None or state.protocol < REPLICA_CONDITIONS_SINCE or clone not in state.replicas:
+        if state is None or clone not in state.replicas:
             return True
         digest = reset_newer_protocol_fields(primary, state.protocol).config_digest
         reports = (fact.report for fact in state.replicas[clone].reports.values())

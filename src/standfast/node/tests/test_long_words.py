@@ -2,15 +2,14 @@
 
 from pathlib import Path
 
-import pytest
 from msgspec import json
 from msgspec.structs import replace
 
 from standfast.cluster import node_work
-from standfast.cluster.entry import Request, Snapshot
+from standfast.cluster.entry import Snapshot
 from standfast.cluster.node_work import NodeWork
-from standfast.cluster.replication.packed_entries import pack_entry, unpack_entry
-from standfast.cluster.state import OUTCOMES_MAX, PROTOCOL_VERSION, ConfigRequest, Outcome
+from standfast.cluster.replication.packed_entries import pack_entry
+from standfast.cluster.state import OUTCOMES_MAX, ConfigRequest, Outcome
 from standfast.cluster.tests.test_late_entries import state_after
 from standfast.conf.load import load
 from standfast.ids import NodeId, ServiceName
@@ -43,13 +42,9 @@ def reason_after(text: str) -> str:
     return node_work.record_work_result(own_work, service, ok=False, text=text).get_service(service).text
 
 
-@pytest.mark.parametrize(("protocol", "services"), [(1, 800), (PROTOCOL_VERSION, 8000)])
-def test_node_can_join_when_all_services_of_a_large_configuration_have_failed(
-    protocol: int, services: int
-) -> None:
-    request = many_services(services)
-    assert check_config_size(request, protocol) is None
-    assert (check_config_size(request, 1) is None) is (protocol == 1)
+def test_node_can_join_when_all_services_of_a_large_configuration_have_failed() -> None:
+    request = many_services(8000)
+    assert check_config_size(request) is None
     because = ReasonCode.TEXT(text=reason_after(PAGE))
     record = ServiceRecord(
         name=ServiceName(""),
@@ -68,7 +63,6 @@ def test_node_can_join_when_all_services_of_a_large_configuration_have_failed(
     outcome = Outcome(request="0123456789abcdef-1000", asked_by=ONE, code=Code.FAIL, text=because)
     state = replace(
         state_after(),
-        protocol=protocol,
         document=request.document,
         config=request.cluster,
         services=tuple(replace(record, name=service.name) for service in request.cluster.rm.services),
@@ -77,14 +71,7 @@ def test_node_can_join_when_all_services_of_a_large_configuration_have_failed(
     snapshot = Snapshot(
         view_id=1, as_of=1, joiners=(), synced=(ONE,), state=state, now_ms=1, wall_s=1_700_000_000
     )
-    assert pack_entry(snapshot, protocol) is not None
-
-
-def test_long_uncompressed_entry_keeps_the_newer_fields_that_it_uses():
-    entry = Request(view_id=1, request=replace(many_services(800), is_startup_offer=True))
-    payload = pack_entry(entry, 1)
-    assert b"on_fail" not in payload
-    assert unpack_entry(payload) == entry
+    assert pack_entry(snapshot) is not None
 
 
 def test_history_of_long_lines_fits_into_one_answer(tmp_path: Path) -> None:

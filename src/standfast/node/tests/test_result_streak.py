@@ -2,7 +2,6 @@
 
 import pytest
 
-from standfast.cluster.replication.feature_level import find_config_feature_level
 from standfast.cluster.tests.constrained_cluster import EMPTY_NODES, load_config
 from standfast.node.attributes.result_streak import ResultStreak, count_result
 
@@ -27,10 +26,8 @@ def test_value_changes_only_after_enough_results_in_a_row(results, values):
     assert seen == values
 
 
-@pytest.mark.parametrize(
-    ("settings", "damping_s", "level"), [("", 5, 3), ('fall="2"', 0, 7), ('rise="1" damping="4"', 4, 7)]
-)
-def test_rise_and_fall_replace_the_default_damping_and_need_upgraded_nodes(settings, damping_s, level):
+@pytest.mark.parametrize(("settings", "damping_s"), [("", 5), ('fall="2"', 0), ('rise="1" damping="4"', 4)])
+def test_rise_and_fall_replace_the_default_damping(settings, damping_s):
     checks = f'<healthchecks><healthcheck attribute="up" link="lo" {settings}/></healthchecks>'
     config = load_config(checks, EMPTY_NODES).cluster
-    assert (config.rm.checks[0].damping_s, find_config_feature_level(config).level) == (damping_s, level)
+    assert config.rm.checks[0].damping_s == damping_s

@@ -2,8 +2,6 @@
 
 import pytest
 
-from standfast.cluster.replication.feature_level import find_config_feature_level
-from standfast.conf.corosync import release_defaults
 from standfast.conf.fencing.self_fencing import find_plan
 from standfast.conf.load import load
 from standfast.fencing.failover_time import compute_failover_delay_ms, describe_failover_time
@@ -37,19 +35,6 @@ def test_lease_of_the_survivors_outlasts_the_detection(tolerance):
     state = WatcherState(plans=(PlanState(plan=plan),))
     renewal_ms = next(ms for ms in range(0, plan.lease_ms, 100) if needs_lease(state, ms))
     assert plan.lease_ms - renewal_ms > compute_failover_delay_ms(cluster) + 9000
-
-
-@pytest.mark.parametrize(
-    "adapt",
-    [
-        release_defaults.apply_first_release_defaults,
-        release_defaults.apply_second_release_defaults,
-        release_defaults.apply_current_defaults,
-    ],
-)
-def test_earlier_releases_are_excluded_because_they_would_use_other_timers(adapt):
-    loaded = read("3s")
-    assert find_config_feature_level(adapt(loaded.cluster, loaded.document.root)).level == 6
 
 
 @pytest.mark.parametrize(("watchdog_ms", "spare_ms"), [(4000, 0), (5000, 0), (8000, 3000), (20_000, 10_000)])

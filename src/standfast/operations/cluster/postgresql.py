@@ -31,7 +31,7 @@ from standfast.operations.config.change import ChangeConfig, ConfigChange, Edit
 from standfast.operations.daemon_client import ANSWER_S_MAX
 from standfast.wire.control.config import GetPlan
 from standfast.wire.control.config_plan import Plan
-from standfast.wire.protocol_versions import IN_PLACE_SINCE, SAFE_DEFAULTS_SINCE
+from standfast.wire.protocol_versions import SAFE_DEFAULTS_SINCE
 from standfast.wire.steps.postgresql_losses import (
     add_losses,
     describe_unfenced_failover,
@@ -275,13 +275,7 @@ def _plan_update(context: ClusterContext, request: AdoptPostgresql, nodes: tuple
         return clone_service(_apply_options(request, document), request.name, {"replication": "strict"})
 
     change = _validate_edit(context, edit_with_policy if request.replication == "strict" else edit)
-    changes, protocol = change.list_changes(is_brief=context.is_brief), fetch_service_status(context).protocol
-    if (
-        request.health_port
-        and protocol < IN_PLACE_SINCE
-        and not any(resource.element.get("health_port") == request.health_port for resource in resources)
-    ):
-        changes += ("restart PostgreSQL on each node in turn, which interrupts its clients",)
+    changes = change.list_changes(is_brief=context.is_brief)
     if changes and request.requires == "quorum":
         changes += (describe_unfenced_failover(request.name),)
     is_strict = request.replication == "strict"

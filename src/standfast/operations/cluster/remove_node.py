@@ -28,7 +28,6 @@ from standfast.operations.daemon_client import ANSWER_S_MAX
 from standfast.wire.accepted_loss import Loss
 from standfast.wire.control.protocol import BeginRemoval, Failure, NodeStatus, Status
 from standfast.wire.node_maintenance import list_maintenance_marks
-from standfast.wire.protocol_versions import REMOVAL_LEAVE_SINCE
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.steps.node_steps import RemoveFiles, compute_key_digest
 
@@ -183,7 +182,7 @@ def _begin_removal(context: ClusterContext, name: str) -> None:
     """Have the cluster approve and begin the leave of a member. Raises StandfastError."""
     status = fetch_status(context)
     node = preflight.find_node_status(status, name)
-    if node is not None and node.online and status.protocol >= REMOVAL_LEAVE_SINCE:
+    if node is not None and node.online and status.has_state:
         answer = context.ask(BeginRemoval(node.nodeid), timeout_s=ANSWER_S_MAX)
         if isinstance(answer, Failure):
             raise RefusedError(f"{name} was not removed: {answer.text}", code="request-failed")

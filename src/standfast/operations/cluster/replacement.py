@@ -32,7 +32,6 @@ from standfast.text import match_node_name
 from standfast.wire.control.protocol import Acknowledged, Status
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction, ReplicaStatus
 from standfast.wire.operations import Operation
-from standfast.wire.protocol_versions import DATA_OPTIONS_SINCE, DECLARATION_SINCE
 from standfast.wire.reasons import ReasonCode
 from standfast.wire.steps.replacements import (
     CANCELED,
@@ -62,7 +61,6 @@ class Database(Struct, frozen=True, kw_only=True):
     standby_nodes: tuple[str, ...]  # online, but running no services
     is_enabled: bool
     journal: Replacement | None
-    protocol: int
 
     @property
     def service(self) -> ServiceName:
@@ -87,14 +85,14 @@ class ReplacementPlan(ClusterPlan, frozen=True, kw_only=True):
     journal: Replacement
 
 
-def open_database(context: ClusterContext, service: ServiceName, since: int = DECLARATION_SINCE) -> Database:
+def open_database(context: ClusterContext, service: ServiceName) -> Database:
     """Read a clone's state, and connect to its nodes. Raises StandfastError unless its data can be replaced now."""
     _require_managed(fetch_service_status(context), service)
-    return connect_database(context, service, since)
+    return connect_database(context, service)
 
 
-def connect_database(context: ClusterContext, service: ServiceName, since: int) -> Database:
-    """Read a clone's state, and connect to its nodes. Raises StandfastError below the protocol version `since`."""
+def connect_database(context: ClusterContext, service: ServiceName) -> Database:
+    """Read a clone's state, and connect to its nodes. Raises StandfastError."""
     (clone,) = fetch_replicated_clones(context.ask, service)
     status, document = fetch_service_status(context), context.coordinator.read_config()
     resource = find_definition(document, _find_resource(document, clone.service)).element
@@ -103,8 +101,6 @@ def connect_database(context: ClusterContext, service: ServiceName, since: int) 
         for service_status in status.services or ()
         if get_configured_name(service_status.name) == clone.service
     ]
-    if status.protocol < since:
-        raise StandfastError("a node runs an earlier release; upgrade all nodes first", code="upgrade-needed")
     holders = [node for node in status.nodes if node.online and node.name in {c.node for c in clone.copies}]
     context.access.connect(node.name for node in holders)
     return Database(
@@ -114,7 +110,6 @@ def connect_database(context: ClusterContext, service: ServiceName, since: int) 
         standby_nodes=tuple(n.name for n in holders if n.drained or n.manager_stopped or not n.manager),
         is_enabled=any(row.state != "disabled" for row in rows if row.is_copy),
         journal=find_journal(status, clone),
-        protocol=status.protocol,
     )
 
 
@@ -227,11 +222,6 @@ def run_step(context: ClusterContext, node: str, step: ReplaceData) -> DataFacts
 def run_on_nodes(context: ClusterContext, nodes: Sequence[str], step: ReplaceData) -> dict[str, DataFacts]:
     """Run a step on several nodes at once. Raises StandfastError with every failure."""
     return context.access.map(nodes, lambda node: run_step(context, node, step))
-
-
-def get_step_term(database: Database, journal: Replacement) -> int | None:
-    """Return the term for a step that prepares data, or None if a node would not understand it."""
-    return journal.term if database.protocol >= DATA_OPTIONS_SINCE else None
 
 
 def build_path_edit(service: str, paths: Mapping[str, str]) -> Edit:

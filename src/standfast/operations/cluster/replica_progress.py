@@ -60,7 +60,7 @@ def wait_for_standbys(
             lagging = [copy for copy in list_lagging_secondaries(clone) if copy.node not in absent]
             stalls = [f"{copy.node}: {stall}" for copy in lagging if (stall := describe_stall(copy.report))]
             for copy in lagging:
-                before, measured[copy.node] = measured.get(copy.node), measure_progress(copy, status.protocol)
+                before, measured[copy.node] = measured.get(copy.node), measure_progress(copy)
                 if _is_seeding(copy) or measured[copy.node] not in (None, before):
                     changed_at = time.monotonic()
             unreachable = [node for copy in clone.copies if copy.report for node in copy.report.unreachable]

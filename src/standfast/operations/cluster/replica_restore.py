@@ -13,7 +13,6 @@ from standfast.operations.cluster import replacement
 from standfast.operations.cluster.context import ClusterContext, ClusterResult
 from standfast.operations.cluster.replacement import Database, ReplacementPlan
 from standfast.wire.control.replicas import get_base_identity, make_declared_identity
-from standfast.wire.protocol_versions import DATA_OPTIONS_SINCE
 from standfast.wire.steps.postgresql_losses import add_losses, describe_setback
 from standfast.wire.steps.replacements import (
     TABLESPACE_STAGE,
@@ -218,11 +217,11 @@ def _recover(context: ClusterContext, database: Database, journal: Replacement, 
         parameters=database.parameters,
         token=journal.token,
         identity=journal.old_identity,
-        term=replacement.get_step_term(database, journal),
+        term=journal.term,
         timeline=journal.timeline,
         recovery=recovery,
     )
-    if not recovery.command and database.protocol >= DATA_OPTIONS_SINCE:
+    if not recovery.command:
         copies = _inspect_nodes(context, database, recovery)
         known = (copy.discarded for copy in copies.values() if copy.identity == journal.old_identity)
         step = replace(step, discarded=max(known, key=len, default=()))

@@ -12,7 +12,6 @@ from standfast.operations.cluster import replacement
 from standfast.operations.cluster.context import ClusterContext, ClusterPlan, ClusterResult
 from standfast.operations.cluster.replacement import Database
 from standfast.operations.services.replicas import fetch_replicated_clones
-from standfast.wire.protocol_versions import DATA_OPTIONS_SINCE
 from standfast.wire.replica_agent import ReplicaState
 from standfast.wire.steps.database_settings import SettingChange, Settings, merge_history
 from standfast.wire.steps.replacements import DataAction, ReplaceData
@@ -49,9 +48,7 @@ class ChangeSettings(Struct, frozen=True, kw_only=True):
 
     def plan(self, context: ClusterContext) -> SettingsPlan:
         """Validate the settings on the primary and on each streaming secondary."""
-        database = replacement.open_database(
-            context, self.service or _find_database(context), DATA_OPTIONS_SINCE
-        )
+        database = replacement.open_database(context, self.service or _find_database(context))
         primary, journal = database.clone.primary, database.journal
         if primary is None or primary not in database.nodes or (journal and not journal.is_finished):
             text = f"{database.name} has no primary, or its data are being replaced; see: standfast replica status"
@@ -113,7 +110,7 @@ class ChangeSettings(Struct, frozen=True, kw_only=True):
 
 def fetch_settings(context: ClusterContext, service: ServiceName | None) -> DatabaseSettings:
     """Return the settings of the primary, or else of any copy, and the history of all. Raises StandfastError."""
-    database = replacement.connect_database(context, service or _find_database(context), DATA_OPTIONS_SINCE)
+    database = replacement.connect_database(context, service or _find_database(context))
     nodes = sorted(database.nodes, key=lambda node: node != database.clone.primary)
     step = ReplaceData(action=DataAction.READ_SETTINGS, parameters=database.parameters)
     facts = replacement.run_on_nodes(context, nodes, step)

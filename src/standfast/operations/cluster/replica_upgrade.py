@@ -13,7 +13,6 @@ from standfast.operations.cluster import replacement
 from standfast.operations.cluster.context import ClusterContext, ClusterResult
 from standfast.operations.cluster.replacement import Database, ReplacementPlan
 from standfast.operations.config.change import ChangeConfig
-from standfast.wire.protocol_versions import DATA_OPTIONS_SINCE, DECLARATION_SINCE
 from standfast.wire.steps.postgresql_losses import add_losses, describe_unlogged_loss, list_losses
 from standfast.wire.steps.replacements import DataAction, DataFacts, ReplaceData, Replacement, ReplacementKind
 
@@ -33,8 +32,7 @@ class UpgradeDatabase(Struct, frozen=True, kw_only=True):
 
     def plan(self, context: ClusterContext) -> ReplacementPlan:
         """Check all nodes, and run `pg_upgrade --check` on the primary."""
-        since = DATA_OPTIONS_SINCE if self.jobs > 1 or self.clones_files else DECLARATION_SINCE
-        database = replacement.open_database(context, self.service, since)
+        database = replacement.open_database(context, self.service)
         # The other options do not affect the result, so a resumption may change them.
         goal = {"service": self.service, "bindir": self.bindir, "directory": self.directory}
         request = sha256(json.encode(goal)).hexdigest()[:16]
@@ -161,7 +159,7 @@ def _upgrade(
         other_paths=journal.paths,
         token=journal.token,
         identity=journal.old_identity,
-        term=replacement.get_step_term(database, journal),
+        term=journal.term,
         jobs=request.jobs,
         clones_files=request.clones_files,
     )

@@ -18,7 +18,6 @@ from standfast.wire.control.full_stop import CancelFullStop, FullStop, StopPhase
 from standfast.wire.control.protocol import Failure, Status
 from standfast.wire.health import RemedyOperation
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
-from standfast.wire.protocol_versions import FULL_STOP_SINCE
 from standfast.wire.reasons import LAST_SEEN_STOPPING, ReasonCode
 from standfast.wire.steps.node_steps import AskDaemon, StopAllMembers
 
@@ -244,7 +243,7 @@ def plan_stop(context: ClusterContext, cluster: str, facts: preflight.Facts) -> 
     losses = list_full_stop_losses(quorate[leader]) if stops_services else ()
     keeps_services = not stops_services and any(found.in_maintenance for found in facts.values())
     note = "; services keep running in maintenance mode" if keeps_services else ""
-    if stops_services and (not facts[leader].has_steps or quorate[leader].protocol < FULL_STOP_SINCE):
+    if stops_services and not (facts[leader].has_steps and quorate[leader].has_state):
         context.reporter.warn(
             "a node runs an earlier release, so a service may briefly start on another node until all have stopped"
         )

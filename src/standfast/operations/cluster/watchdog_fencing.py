@@ -26,7 +26,6 @@ from standfast.operations.cluster.shell_transport import ShellTransport
 from standfast.operations.config.change import ChangeConfig
 from standfast.operations.config.documents import CONF_NAME
 from standfast.wire.control.fencing import FenceReport, GetFencing
-from standfast.wire.protocol_versions import DERIVED_LEASE_SINCE
 from standfast.wire.watchdog_facts import NEEDS_HARDWARE, SOFTDOG, USE_FENCE_DEVICE
 
 _WITNESS_TIMEOUT_MS_MIN = 3_000
@@ -46,7 +45,7 @@ class EnableWatchdog(Struct, frozen=True, kw_only=True):
         facts: preflight.Facts = {}
         if self.witness and self._make_witness_change().plan(context).changed:
             facts = preflight.inspect_nodes(context, [node.name for node in _load(document.text).nodes])
-        margin = _choose_lease_margin(context)
+        margin = self_fencing.DERIVED_MARGIN
         plan = self.plan_for(context, document, facts, margin)
         if not facts:
             ChangeConfig(edit=partial(self._edit, margin)).plan(context)
@@ -95,7 +94,7 @@ class EnableWatchdog(Struct, frozen=True, kw_only=True):
         if self.witness:
             operation = self._make_witness_change()
             operation.execute(context, operation.plan(context))
-        context.coordinator.submit(partial(self._edit, _choose_lease_margin(context)))
+        context.coordinator.submit(partial(self._edit, self_fencing.DERIVED_MARGIN))
         _report_drivers(context)
         _warn_of_unproven_watchdogs(context)
         return ClusterResult(plan.summary)
@@ -156,13 +155,6 @@ def list_watchdog_problems(facts: preflight.Facts, *, needs_hardware: bool = Fal
             yield f"{node}: another program uses {watchdog.device}; turn off its use by systemd, sbd or Patroni"
         elif needs_hardware and watchdog.driver == SOFTDOG:
             yield f"{node}: {NEEDS_HARDWARE}"
-
-
-def _choose_lease_margin(context: ClusterContext) -> str:
-    """Return the `lease_margin` of the longest lease that all members support."""
-    if 0 < fetch_status(context).protocol < DERIVED_LEASE_SINCE:
-        return str(self_fencing.LEASE_MARGIN_S_MAX)
-    return self_fencing.DERIVED_MARGIN
 
 
 def _require_safe_lease(cluster: Cluster) -> None:

@@ -13,12 +13,11 @@ from standfast.ids import ServiceName
 from standfast.operations.config.archive import open_archive
 from standfast.operations.config.change import ChangeConfig, ConfigChange
 from standfast.operations.config.documents import CONF_NAME, get_config_version
-from standfast.operations.daemon_client import ANSWER_S_MAX, DaemonRequestSender, extract_status
+from standfast.operations.daemon_client import DaemonRequestSender
 from standfast.operations.operation import Context
 from standfast.wire.control.config import GetPlan, UpdateConfig
 from standfast.wire.control.config_plan import Plan
-from standfast.wire.control.protocol import Answer, Call, GetStatus
-from standfast.wire.protocol_versions import ROLLBACK_SINCE
+from standfast.wire.control.protocol import Answer, Call
 
 
 def list_services_at_risk(context: Context, plan: Plan) -> set[str]:
@@ -50,8 +49,6 @@ def roll_back_change(context: Context, plan: Plan) -> ConfigChange:
         edit=restore_version, review=lambda _: None
     )  # a crash loop keeps changing the plan
     change = operation.plan(context)
-    if extract_status(context.ask(GetStatus(), timeout_s=ANSWER_S_MAX)).protocol < ROLLBACK_SINCE:
-        refuse_new_starts(plan, change.plan)
     return operation.execute(context, change)
 
 
@@ -65,22 +62,6 @@ def mark_as_rollback(ask: DaemonRequestSender, version: int) -> DaemonRequestSen
         return ask(marked, timeout_s=timeout_s, progress=progress)
 
     return send
-
-
-def refuse_new_starts(change: Plan, rollback: Plan | None) -> None:
-    """Raise ConfError if a rollback starts a service that neither ran before the change nor was started by it."""
-    names = (
-        *change.untouched,
-        *(service.service for service in change.services),
-        *(dependent.service for dependent in change.dependents),
-    )
-    known = {get_configured_name(ServiceName(name)) for name in names}
-    for step in rollback.services if rollback else ():
-        if step.what == "start" and get_configured_name(ServiceName(step.service)) not in known:
-            raise make_edit_error(
-                f"nothing was rolled back, because that would also start {step.service}; "
-                f"to review the plan, run: standfast config rollback {change.old}"
-            )
 
 
 def _read_version(context: Context, version: int) -> Document:

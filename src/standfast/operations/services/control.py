@@ -64,7 +64,6 @@ from standfast.wire.health import CauseKind
 from standfast.wire.ledger import LedgerLine
 from standfast.wire.operations import Code, Operation
 from standfast.wire.paths import PREFIX_VARIABLE
-from standfast.wire.protocol_versions import PERMANENT_SINCE
 
 EVENTS_S_MAX = 2.0  # the event log may be large, or on a disk that hangs
 STEP_PLAN_S_MAX = 1.0  # added to the timeout of a plan for each service
@@ -391,12 +390,6 @@ def _plan_change(
             raise StandfastError(f"{own[0].name}: {own[0].because}", code="service-unknown")
         operation = Operation.DISABLE
     option = _PERMANENT_OPERATIONS.get(operation)
-    if option and status.services is not None and status.protocol < PERMANENT_SINCE:
-        raise StandfastError(
-            "a node runs an earlier release, which cannot store permanent decisions; upgrade all "
-            f"nodes, or use clusvcadm {option}, which lasts until the whole cluster is stopped",
-            code="upgrade-needed",
-        )
     request = ServiceOperation(
         operation=operation,
         service=service,

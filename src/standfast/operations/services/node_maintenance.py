@@ -1,7 +1,6 @@
 """Maintenance of one node: its services keep running but are frozen, and its standby keeps others from starting there.
 
-The cluster makes each change in one step. With a member of an earlier release, the command sends the parts one by one. The
-node's mark is then written first and removed last, so that an interrupted command can be repeated or reversed.
+The cluster makes each change in one step.
 """
 
 from collections.abc import Iterator
@@ -13,16 +12,13 @@ from standfast.errors import StandfastError
 from standfast.ids import ServiceName
 from standfast.operations.daemon_client import describe_unexpected_response, extract_status
 from standfast.operations.operation import Context
-from standfast.operations.services.attributes import forecast_writes, write_attribute
-from standfast.operations.services.control import ControlServices
+from standfast.operations.services.attributes import forecast_writes
 from standfast.operations.services.selection import resolve_node_name
 from standfast.operations.services.service_operation import (
     PLAN_S_MAX,
     STATUS_S_MAX,
-    describe_failure,
-    is_success,
 )
-from standfast.operations.services.standby import SetStandby, wait_for_moves
+from standfast.operations.services.standby import wait_for_moves
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.control.maintenance import MAINTENANCE_NOTE, ChangeNodeMaintenance
 from standfast.wire.control.protocol import PERMANENT, GetStatus, Move, Moves, ServiceStatus, Status
@@ -32,8 +28,6 @@ from standfast.wire.node_maintenance import (
     is_frozen_for_node,
     list_maintenance_marks,
 )
-from standfast.wire.operations import Operation
-from standfast.wire.protocol_versions import NODE_MAINTENANCE_SINCE
 
 
 class NodeMaintenancePlan(Struct, frozen=True, kw_only=True):
@@ -45,7 +39,6 @@ class NodeMaintenancePlan(Struct, frozen=True, kw_only=True):
     mark: NodeAttribute | None = None  # the write, unless the mark is as requested already
     warnings: tuple[str, ...] = ()
     moves: tuple[Move, ...] = ()
-    is_atomic: bool = False  # all members can make the change in one step
 
     @property
     def changed(self) -> bool:
@@ -99,27 +92,13 @@ class BeginNodeMaintenance(Struct, frozen=True):
             changes_standby=not is_drained,
             mark=None if is_marked and write == build_maintenance_write(node, old) else write,
             warnings=tuple(warnings),
-            is_atomic=status.protocol >= NODE_MAINTENANCE_SINCE,
         )
 
     def execute(self, context: Context, plan: NodeMaintenancePlan) -> None:
-        """Freeze first, because the standby moves whatever is not frozen. Raises StandfastError."""
-        if plan.is_atomic:
-            _send_change(context, ChangeNodeMaintenance(nodename=plan.node, is_on=True))
-            for name in () if context.is_brief else plan.services:
-                context.reporter.report(f"{name} is frozen permanently")
-            return
-        if plan.mark is not None:
-            write_attribute(context.ask, plan.mark)
-        for name in plan.services:
-            _control_service(context, Operation.FREEZE, name)
-        if late := self.plan(context).services:
-            raise StandfastError(
-                f"{late[0]} has started on {plan.node} meanwhile; repeat: standfast node maintenance on {plan.node}",
-                code="request-failed",
-            )
-        if plan.changes_standby:
-            _set_standby(context, plan.node, standby=True)
+        """Freeze the services and put the node in standby, in one step. Raises StandfastError."""
+        _send_change(context, ChangeNodeMaintenance(nodename=plan.node, is_on=True))
+        for name in () if context.is_brief else plan.services:
+            context.reporter.report(f"{name} is frozen permanently")
 
 
 class EndNodeMaintenance(Struct, frozen=True):
@@ -134,7 +113,6 @@ class EndNodeMaintenance(Struct, frozen=True):
         if node not in marks:
             return NodeMaintenancePlan(node=node, services=(), changes_standby=False)
         ends_standby = node in drained and not marks[node].keeps_standby
-        is_atomic = status.protocol >= NODE_MAINTENANCE_SINCE
         services, warnings = [], []
         if not any(node_status.name == node and node_status.online for node_status in status.nodes):
             warnings.append(f"{node} is offline and cannot be probed; stop what you have started there")
@@ -144,7 +122,7 @@ class EndNodeMaintenance(Struct, frozen=True):
             )
         for name in dict.fromkeys(_iter_frozen_subjects(rows, node, marks[node])):
             frozen = (row for row in rows if row.service == name and row.frozen)
-            owners = {row.owner for row in frozen if is_primary(row.name) or not is_atomic}
+            owners = {row.owner for row in frozen if is_primary(row.name)}
             others = owners & (marks.keys() - {node})
             if others:  # their copies would be stopped
                 names = ", ".join(sorted(filter(None, others)))
@@ -154,11 +132,7 @@ class EndNodeMaintenance(Struct, frozen=True):
         forecast_writes(
             context.ask, (build_maintenance_write(node, None),)
         )  # refuses a caller without the permission
-        moves: tuple[Move, ...] = ()
-        if is_atomic:
-            moves = _send_change(context, ChangeNodeMaintenance(nodename=node, is_on=False, plan=True))
-        elif ends_standby:
-            moves = SetStandby(nodes=(node,), standby=False).predict(context).moves
+        moves = _send_change(context, ChangeNodeMaintenance(nodename=node, is_on=False, plan=True))
         return NodeMaintenancePlan(
             node=node,
             services=tuple(services),
@@ -166,34 +140,20 @@ class EndNodeMaintenance(Struct, frozen=True):
             mark=build_maintenance_write(node, None),
             warnings=tuple(warnings),
             moves=moves,
-            is_atomic=is_atomic,
         )
 
     def execute(self, context: Context, plan: NodeMaintenancePlan) -> None:
-        """End the standby first, because it would move the unfrozen services. Raises StandfastError."""
-        if plan.is_atomic:
-            _end_atomically(context, plan)
-            return
-        if plan.changes_standby:
-            _set_standby(context, plan.node, standby=False)
+        """End the maintenance, and wait for the planned moves that the probes have left necessary. Raises StandfastError."""
+        pending = _send_change(context, ChangeNodeMaintenance(nodename=plan.node, is_on=False))
+        planned = {move.service for move in plan.moves}
+        moves = [move for move in pending if move.service in planned]
         for name in plan.services:
-            _control_service(context, Operation.UNFREEZE, name)
-        if plan.mark is not None:
-            write_attribute(context.ask, plan.mark)
-
-
-def _end_atomically(context: Context, plan: NodeMaintenancePlan) -> None:
-    """End the maintenance, and wait for the planned moves that the probes have left necessary. Raises StandfastError."""
-    pending = _send_change(context, ChangeNodeMaintenance(nodename=plan.node, is_on=False))
-    planned = {move.service for move in plan.moves}
-    moves = [move for move in pending if move.service in planned]
-    for name in plan.services:
-        context.reporter.report(f"{name} is unfrozen")
-    if not wait_for_moves(moves, (plan.node,), context, must_run=False):
-        raise StandfastError(
-            f"the maintenance of {plan.node} has ended, but a service did not start; see: standfast status",
-            code="request-failed",
-        )
+            context.reporter.report(f"{name} is unfrozen")
+        if not wait_for_moves(moves, (plan.node,), context, must_run=False):
+            raise StandfastError(
+                f"the maintenance of {plan.node} has ended, but a service did not start; see: standfast status",
+                code="request-failed",
+            )
 
 
 def _send_change(context: Context, call: ChangeNodeMaintenance) -> tuple[Move, ...]:
@@ -229,28 +189,3 @@ def _iter_frozen_subjects(
         )
         if is_frozen_for_node(row, node, mark) or (row.frozen and is_own):
             yield ServiceName(row.service) if row.service in clones else row.name
-
-
-def _control_service(context: Context, operation: Operation, name: ServiceName) -> None:
-    request = ControlServices(operation=operation, services=(name,), needs_forecast=False)
-    plan = request.plan(context)
-    result = request.execute(context, plan)
-    if result.is_interrupted:
-        raise KeyboardInterrupt
-    (answer,) = result.answers
-    if not is_success(answer):
-        raise StandfastError(
-            f"{name}: {describe_failure(answer)}; then repeat the command", code="request-failed"
-        )
-    context.reporter.report(plan.steps[0].describe(answer))
-
-
-def _set_standby(context: Context, node: str, *, standby: bool) -> None:
-    request = SetStandby(nodes=(node,), standby=standby)
-    result = request.execute(context, request.plan(context))
-    if result.error:
-        context.reporter.warn(result.error)
-    if not result.is_complete:
-        raise StandfastError(
-            f"the standby of {node} was not changed completely; see: standfast status", code="request-failed"
-        )

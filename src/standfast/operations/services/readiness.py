@@ -25,7 +25,6 @@ from standfast.wire.control.readiness import (
     ReadinessAnswer,
     ServiceReadiness,
 )
-from standfast.wire.protocol_versions import FINDING_KINDS_SINCE
 from standfast.wire.readiness import FindingKind, Readiness
 
 
@@ -81,11 +80,11 @@ def find_start_obstacles(
 ) -> dict[ServiceName, list[NodeFinding]]:
     """Make these nodes check the services now, and return what would make a start fail, by configured service.
 
-    What is unknown is no obstacle: a node that does not answer, a check that times out or is refused, and any result
-    while a member runs a release that cannot tell a new one from an old one. Raises StandfastError without a status.
+    What is unknown is no obstacle: a node that does not answer, or a check that times out or is refused.
+    Raises StandfastError without a status.
     """
     names = tuple(dict.fromkeys(map(get_configured_name, services)))
-    if not names or not nodes or _fetch_status(ask).protocol < FINDING_KINDS_SINCE:
+    if not names or not nodes:
         return {}
     call = CheckReadiness(services=names, is_for_plan=True, nodes=tuple(nodes))
     if not isinstance(answer := ask(call, timeout_s=ANSWER_S_MAX), ReadinessAnswer):

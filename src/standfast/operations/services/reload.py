@@ -21,7 +21,6 @@ from standfast.wire.control.reload import (
     ResourceReload,
     ServersReloaded,
 )
-from standfast.wire.protocol_versions import RELOAD_SINCE
 from standfast.wire.readiness import FindingKind
 
 
@@ -45,9 +44,6 @@ class ReloadService(Struct, frozen=True):
         status = extract_status(context.ask(GetStatus(), timeout_s=STATUS_S_MAX))
         if status.services is None:
             raise StandfastError(status.unavailable, code="request-failed")
-        if status.protocol < RELOAD_SINCE:
-            text = "a node runs an earlier release, which cannot reload a service; see: standfast cluster version"
-            raise StandfastError(text, code="upgrade-needed")
         require_services(status, [self.service])
         owners = {row.owner for row in select_services(status, [self.service]) if row.state == "started"}
         rows = select_services(status, [get_configured_name(self.service)])

@@ -42,7 +42,6 @@ from standfast.wire.control.protocol import (
     Status,
 )
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
-from standfast.wire.protocol_versions import STANDBY_REASON_SINCE
 
 ANSWER_S_MAX = 10.0  # timeout for a plan or a status query
 PAUSE_S = 0.2  # polling interval
@@ -91,11 +90,6 @@ class SetStandby(Struct, frozen=True, kw_only=True):
         status = extract_status(context.ask(GetStatus(), timeout_s=ANSWER_S_MAX))
         drained = {node.name: node.drained for node in status.nodes}
         names = tuple(match_node_name(node, list(drained)) or node for node in self.nodes)
-        if self.reason and status.protocol < STANDBY_REASON_SINCE:
-            text = (
-                "a node runs an earlier release, which cannot store a reason; see: standfast cluster version"
-            )
-            raise StandfastError(text, code="upgrade-needed")
         # A copy that is still to start cannot be checked. The cluster awaits its check before it promotes it.
         moves = forecast.moves
         losses = find_losses(context.ask, status, moves) if self.standby else list_forecast_losses(moves)

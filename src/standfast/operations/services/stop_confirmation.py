@@ -11,7 +11,6 @@ from standfast.operations.services.service_operation import STATUS_S_MAX, Servic
 from standfast.text import replace_unprintable
 from standfast.wire.control.protocol import Failure, GetStatus
 from standfast.wire.operations import Code, Operation
-from standfast.wire.protocol_versions import CONFIRMED_STOP_SINCE
 
 
 class FailedStop(Struct, frozen=True):
@@ -33,12 +32,6 @@ class ConfirmStopped(Struct, frozen=True, kw_only=True):
         if status.services is None:
             text = "this node does not know the state of the services; see why with: standfast status"
             raise StandfastError(text, code="stop-not-confirmed")
-        if status.protocol < CONFIRMED_STOP_SINCE:
-            text = (
-                "a node runs an earlier release, which cannot confirm a stop; upgrade all nodes, or fence the service's "
-                "node with: standfast fence node NODE"
-            )
-            raise StandfastError(text, code="upgrade-needed")
         require_services(status, [self.service])
         only = None if self.node is None else resolve_node_name(status, self.node)
         return tuple(

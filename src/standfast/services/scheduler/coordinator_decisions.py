@@ -429,8 +429,7 @@ def _is_standby_deferred(record: ServiceRecord, service: Service | None, context
 def _may_stay_in_standby(record: ServiceRecord, service: Service | None, context: SchedulerContext) -> bool:
     """Return True for a guest that can migrate, if its node is in standby but can keep running it."""
     return (
-        context.holds_guests
-        and record.owner is not None
+        record.owner is not None
         and record.owner in context.drained
         and service is not None
         and supports_live_migration(service)

@@ -162,12 +162,6 @@ def _find_configured_obstacle(
     constraints = build_constraints(name, placement)
     if constraints is not None and (blocker := constraints.find_blocker(name, nodeid)) is not None:
         return ReasonCode.AWAITS_DEPARTURE(service=blocker, node=placement.names.get(nodeid, nodeid))
-    if not placement.places_units:
-        # Earlier releases check no failover domain here, and bans only for an instance that has constraints.
-        counts = get_counts(placement)
-        placement = replace(placement, places=replace(counts, rules=replace(counts.rules, confined={})))
-        if constraints is None:
-            return None
     return explain_refusal(name, nodeid, placement, is_running=False)
 
 
@@ -195,7 +189,7 @@ class Enforcer:
 
     def __init__(self, placement: PlacementContext, decide: Decide) -> None:
         self._decide = decide
-        self._predictions_left = PREDICTIONS_MAX if placement.places_units else 0
+        self._predictions_left = PREDICTIONS_MAX
         counts = get_counts(placement)
         self._index = counts.rules
         constraints = make_constraints(placement)
@@ -302,7 +296,7 @@ def _remember_attempt(
     record: ServiceRecord, proposal: ServiceProposal | None, placement: PlacementContext
 ) -> tuple[KeepPlacement, ...]:
     """Record that a step displaces a service or moves a running leader, so that a failure does not repeat it."""
-    if not isinstance(proposal, Start | Migrate | Stop) or not placement.places_units:
+    if not isinstance(proposal, Start | Migrate | Stop):
         return ()
     unit = get_counts(placement).rules.units[record.name]
     nodeid = proposal.intent.target if isinstance(proposal, Stop) else _get_destination(proposal)

@@ -94,7 +94,7 @@ def list_awaited_nodes(
     record: ServiceRecord, service: Service, placement: PlacementContext
 ) -> tuple[NodeId, ...]:
     """Return the nodes to which a running instance would fail back if they were eligible."""
-    if not placement.places_units or is_primary(record.name):
+    if is_primary(record.name):
         return ()
     candidates = list_failback_candidates(service, record, placement)
     delayed = set() if record.pinned_to else find_delayed_nodes(service, placement).intersection(candidates)

@@ -58,7 +58,7 @@ def list_leader_moves(
     """Return the eligible nodes on which more followers of a started leader could run, best first."""
     counts, owner = get_counts(placement), record.owner
     unit = counts.rules.units.get(record.name)
-    if unit is None or not unit.is_root or owner is None or not placement.places_units:
+    if unit is None or not unit.is_root or owner is None:
         return []
     stranded = evaluate_nodes(service, record, placement, (owner,))[0].fit.stranded
     others = [nodeid for nodeid in placement.online if nodeid != owner] if stranded else []

@@ -75,7 +75,6 @@ class PlacementContext(Struct, frozen=True):
         ServiceName, frozenset[NodeId]
     ] = {}  # members that each primary role does not wait for
     config_version: int = 0
-    places_units: bool = True  # False while a member's release cannot record failed and awaited nodes
     obstacles: Mapping[ServiceName, Mapping[NodeId, str]] = {}  # why an instance is not ready on a node
     unchecked: tuple[NodeId, ...] = ()  # nodes whose first readiness check is due
     impaired: Mapping[NodeId, str] = {}  # the cause for each impaired node
@@ -287,7 +286,7 @@ def explain_refusal(
 
 
 def _explain_conflict(name: ServiceName, context: PlacementContext, *, is_running: bool) -> Reason | None:
-    if name not in context.conflicts or not context.places_units:
+    if name not in context.conflicts:
         return None
     return explain_conflict(name, context.conflicts, get_counts(context).get_record, is_running=is_running)
 

@@ -39,7 +39,6 @@ class SchedulerContext(Struct, frozen=True, kw_only=True):
     now_ms: int
     drained: frozenset[NodeId] = frozenset()  # active members that accept no services
     locked: bool = False  # services may start only on the node where they ran
-    holds_guests: bool = True  # a guest that cannot migrate keeps running on a node in standby
     going: frozenset[NodeId] = frozenset()  # leaving nodes that can still stop services
     returning: bool = False  # a node's daemon is restarting and briefly cannot accept services
     is_cluster_stopping: bool = False  # a full stop has begun, so all members are `leaving`

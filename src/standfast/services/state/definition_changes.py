@@ -15,18 +15,11 @@ from standfast.conf.policy_model import Clone, Constraint, Relation
 from standfast.ids import ServiceName
 from standfast.resources.builtin import AUXILIARY_TYPES, BUILTIN_AGENTS, NON_OVERRIDABLE_AGENTS
 from standfast.resources.delta import is_restart_needed_for_clone
-from standfast.resources.legacy.reconfig import kept_running_in_protocol_4
 from standfast.services.identity_cache import cache_by_identity
 from standfast.services.instance_index import index_instances, resolve_instance_definitions
 from standfast.services.state.failed_nodes import clear_failures
 from standfast.services.state.record import ServiceRecord
 from standfast.services.state.restart_needed import find_redefined_services
-from standfast.wire.protocol_versions import (
-    DEFINITION_SINCE,
-    DESCRIPTION_SINCE,
-    IN_PLACE_SINCE,
-    POINTER_SINCE,
-)
 
 _RECONFIGURABLE = {
     kind: {p.name for p in agent.parameters if p.reconfig} for kind, agent in BUILTIN_AGENTS.items()
@@ -41,7 +34,6 @@ class DefinitionChanges(Struct, frozen=True, kw_only=True):
     before: Mapping[ServiceName, ResourceElement]
     after: Mapping[ServiceName, ResourceElement]
     clones: Mapping[ServiceName, tuple[Clone | None, Clone | None]]  # old and new, by copy, where they differ
-    protocol: int
 
     def may_interrupt(self, name: ServiceName) -> bool:
         """Return True if an instance exists in both configurations, and the change may interrupt its clients."""
@@ -49,10 +41,8 @@ class DefinitionChanges(Struct, frozen=True, kw_only=True):
             return False
         if name in self.clones and is_restart_needed_for_clone(*self.clones[name]):
             return True
-        if self.protocol < IN_PLACE_SINCE:
-            return not kept_running_in_protocol_4(self.before[name], self.after[name])
         old, new = _inline_references(self.before[name]), _inline_references(self.after[name])
-        return not _keeps_serving(old, new, self.protocol)
+        return not _keeps_serving(old, new)
 
     def changes_only_timeouts(self, name: ServiceName) -> bool:
         """Return True if an instance's definitions differ in nothing but timeouts and the schedule of its checks."""
@@ -61,24 +51,18 @@ class DefinitionChanges(Struct, frozen=True, kw_only=True):
         return omit_timeouts(self.before[name]) == omit_timeouts(self.after[name])
 
 
-def compare_definitions(old: Cluster, new: Cluster, protocol: int) -> DefinitionChanges:
-    """Compare the definitions of all instances. Earlier protocol versions ignore the settings of a copy's <clone>."""
+def compare_definitions(old: Cluster, new: Cluster) -> DefinitionChanges:
+    """Compare the definitions of all instances."""
     before, after = resolve_instance_definitions(old), resolve_instance_definitions(new)
-    if protocol >= DESCRIPTION_SINCE:
-        before, after = _omit_descriptions(before), _omit_descriptions(after)
-    previous, with_clone_settings = index_instances(old), protocol >= DEFINITION_SINCE
+    before, after = _omit_descriptions(before), _omit_descriptions(after)
+    previous = index_instances(old)
     clones = {
         name: (previous[name].clone, service.clone)
         for name, service in index_instances(new).items()
-        if with_clone_settings
-        and is_copy(name)
-        and name in previous
-        and previous[name].clone != service.clone
+        if is_copy(name) and name in previous and previous[name].clone != service.clone
     }
     redefined = find_redefined_services(before, after).union(clones)
-    return DefinitionChanges(
-        redefined=redefined, before=before, after=after, clones=clones, protocol=protocol
-    )
+    return DefinitionChanges(redefined=redefined, before=before, after=after, clones=clones)
 
 
 def carry_over_pause(record: ServiceRecord, changes: DefinitionChanges, version: int) -> ServiceRecord:
@@ -128,14 +112,12 @@ def _omit_descriptions(trees: Mapping[ServiceName, ResourceElement]) -> Mapping[
     return {name: omit_description(tree) for name, tree in trees.items()}
 
 
-def _keeps_serving(old: ResourceElement, new: ResourceElement, protocol: int) -> bool:
+def _keeps_serving(old: ResourceElement, new: ResourceElement) -> bool:
     """Return True if only auxiliary resources stop. The trees have their references inlined."""
-    if old.type != new.type or _list_restarting_values(old, protocol) != _list_restarting_values(
-        new, protocol
-    ):
+    if old.type != new.type or _list_restarting_values(old) != _list_restarting_values(new):
         return False
     return all(
-        _is_auxiliary(child) or any(_keeps_serving(child, other, protocol) for other in new.children)
+        _is_auxiliary(child) or any(_keeps_serving(child, other) for other in new.children)
         for child in old.children
     )
 
@@ -144,7 +126,7 @@ def _is_auxiliary(element: ResourceElement) -> bool:
     return element.type.lower() in AUXILIARY_TYPES and all(map(_is_auxiliary, element.children))
 
 
-def _list_restarting_values(element: ResourceElement, protocol: int) -> dict[str, str | None]:
+def _list_restarting_values(element: ResourceElement) -> dict[str, str | None]:
     """Return the values whose change restarts a resource: for an agent that not every node knows, all of them."""
     kind, values = element.type.lower(), dict(element.attributes)
     if (agent := NON_OVERRIDABLE_AGENTS.get(kind)) is not None and "ref" not in values:
@@ -153,7 +135,7 @@ def _list_restarting_values(element: ResourceElement, protocol: int) -> dict[str
             for p in agent.parameters
             if not p.reconfig
         }
-    harmless = () if kind == "pointer" and protocol < POINTER_SINCE else _RECONFIGURABLE.get(kind, ())
+    harmless = _RECONFIGURABLE.get(kind, ())
     return {name: text for name, text in values.items() if name not in harmless and not name.startswith("__")}
 
 

@@ -35,7 +35,7 @@ def get_failure_reason(record: ServiceRecord) -> Reason:
     if intent is None or record.owner is not None:
         return NO_REASON
     has_failed = intent.goal is Goal.RECOVER or bool(intent.tried)
-    # Classify as protocol 2 does, whether this node computed the reason or received its string.
+    # The previous release sends a reason as its sentence while a node joins, and all members must classify it alike.
     code = parse_legacy_text(to_legacy_text(record.because)).code
     return record.because if has_failed or code is ReasonCode.START_FAILED else NO_REASON
 

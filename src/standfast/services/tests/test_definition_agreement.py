@@ -69,7 +69,7 @@ def test_every_difference_between_resource_trees_is_a_redefinition(seed):
         )
         elements = tuple(vary(rng, one) for one in edited.services)
         old, new = new, build_config(rng, elements)
-        changes = compare_definitions(old, new, protocol=5)
+        changes = compare_definitions(old, new)
         before, after = build_roots(old), build_roots(new)
         deltas = {name: compare_trees(before[name], after[name]) for name in before.keys() & after.keys()}
         # The owner does not need the policy attributes of the service itself.

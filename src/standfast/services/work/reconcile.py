@@ -368,7 +368,7 @@ def _restore_partial_reason(record: ServiceRecord, work: ServiceWork) -> Partial
     """
     if not work.reduced or not record.flags & Flag.PARTIAL or record.intent is not None:
         return None
-    if to_legacy_text(record.because) in (work.reduced, work.text):  # as reported, under any protocol
+    if to_legacy_text(record.because) in (work.reduced, work.text):  # as reported
         return None
     return PartiallyStopped(service=record.name, generation=record.generation, text=work.reduced)
 

@@ -392,7 +392,7 @@ class Status(Struct, frozen=True, tag="status", kw_only=True):
     election: Election | None = None
     maintenance: Maintenance | None = None
     full_stop: FullStop | None = None
-    protocol: int = 0  # the cluster protocol version in use; 0 if unknown, or from an earlier release
+    protocol: int = 0  # the cluster protocol version in use; 0 on a node without a state
     protocol_min: int = 0  # the required feature level: nodes that speak only older versions are refused
     protocol_reason: str = ""  # the feature in use that requires it
     health: tuple[HealthWarning, ...] = ()  # the warnings about nodes; `worries` includes their lines
@@ -407,6 +407,11 @@ class Status(Struct, frozen=True, tag="status", kw_only=True):
     unknown_services: tuple[
         ServiceName, ...
     ] = ()  # the configured services and clones, if `services` is None
+
+    @property
+    def has_state(self) -> bool:
+        """Whether the node has the replicated state, which it keeps during a membership change and without quorum."""
+        return self.protocol > 0
 
 
 class StatusUpdate(Struct, frozen=True, tag="status-news"):

@@ -1,6 +1,6 @@
-"""The strings that stand for reason codes in protocols 1 and 2, and in the files that those releases wrote.
+"""The sentences that stand for reason codes in the files of the earliest releases. A new code needs none.
 
-Never reword or reorder them: they are part of the state digest of a mixed-release cluster. The first match wins.
+Never reword or reorder them: the previous release sends them too, while a node joins. The first match wins.
 """
 
 ARGUMENT_PATTERNS = {

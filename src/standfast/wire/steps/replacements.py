@@ -124,7 +124,6 @@ class ReplaceData(
     old_token: Token = ""  # return to the data that this replacement has moved aside
     recovery: Recovery = Recovery()
     needed_files: tuple[str, ...] = ()  # of extensions and libraries
-    # A node refuses the following fields before DATA_OPTIONS_SINCE.
     term: int | None = None  # a later promotion outdates the prepared data
     jobs: Annotated[int, Meta(ge=1, le=JOBS_MAX)] = 1  # of pg_upgrade
     clones_files: bool = False

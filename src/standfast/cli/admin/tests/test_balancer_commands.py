@@ -5,7 +5,6 @@ from pathlib import Path
 import pytest
 
 from standfast.cli.admin.tests.test_editing_commands import CONF, run
-from standfast.cluster.replication.feature_level import find_config_feature_level
 from standfast.conf.load import load_cluster
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.delta import compare_trees
@@ -34,7 +33,6 @@ def read_tree(file: Path) -> ResourceNode:
 
 def test_virtual_server_starts_before_its_addresses(file: Path) -> None:
     assert [one.type for one in start_order(read_tree(file))] == ["service", "lvs", "ip", "ip"]
-    assert find_config_feature_level(load_cluster("f", file.read_bytes())).level == 5
     assert "unchanged" in run(file, CREATE)
 
 

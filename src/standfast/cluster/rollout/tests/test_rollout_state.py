@@ -3,9 +3,8 @@
 from msgspec.structs import replace
 
 from standfast.cluster.apply import apply_observation
-from standfast.cluster.entry import Joiner, Observation
+from standfast.cluster.entry import Observation
 from standfast.cluster.forecast.failure_forecast import list_quorum_critical_nodes
-from standfast.cluster.membership import admit_node
 from standfast.cluster.rollout.rollout_state import (
     RolloutReported,
     apply_rollout_report,
@@ -103,16 +102,8 @@ def test_only_a_rollout_that_has_stopped_is_a_warning() -> None:
     assert format_drained_note_suffix(BEGUN, "vapp1") == ""
 
 
-def test_no_rollout_begins_beside_a_node_of_an_earlier_release() -> None:
+def test_order_begins_a_rollout() -> None:
     assert ordered(state_after()).rollout == BEGUN
-    assert ordered(replace(state_after(), protocol=1)).rollout is None
-
-
-def test_rollout_ends_when_a_node_comes_back_with_an_earlier_release() -> None:
-    state = ordered(state_after())
-    last = state.members[-1]
-    old = Joiner(nodeid=last.nodeid, incarnation="old", boot_id=last.boot_id, protocol=1)
-    assert admit_node(state, old, state.now_ms).rollout is None
 
 
 def test_rollout_that_one_daemon_remembers_waits_for_an_operator() -> None:

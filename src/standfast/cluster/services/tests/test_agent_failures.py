@@ -10,7 +10,6 @@ from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.membership import replace_member
 from standfast.cluster.node_work import NodeWork
 from standfast.cluster.participant_events import CheckFailed, PartStopped
-from standfast.cluster.replication.releases import encode_for_protocol
 from standfast.cluster.replication.replica import Identity, Session
 from standfast.cluster.services.agent_failures import attach_agent_failure, record_agent_failure
 from standfast.cluster.services.unreported_failures import list_unreported_failures
@@ -57,17 +56,11 @@ def test_reworded_failure_is_the_same_problem_on_every_node() -> None:
 
 def test_fields_apply_only_to_a_reason_that_quotes_them() -> None:
     quoting = ReasonCode.RECOVERY(reason=ReasonCode.CHECK_FAILED(text=REWORDED.text))
-    cause = convert_reason_to_cause(quoting, "a", REWORDED, 4)
+    cause = convert_reason_to_cause(quoting, "a", REWORDED)
     assert (cause.action, cause.resource_type, cause.resource) == ("status", "fs", "data")
     other = ReasonCode.STOP_FAILED(text='stop on ip "x" returned 1 (generic error): busy')
-    cause = convert_reason_to_cause(other, "a", REWORDED, 4)
+    cause = convert_reason_to_cause(other, "a", REWORDED)
     assert (cause.action, cause.resource, cause.text) == ("stop", "", other.arguments["text"])
-
-
-def test_sentence_is_parsed_with_protocol_3() -> None:
-    reason = ReasonCode.STOP_FAILED(text='stop on ip "x" returned 1 (generic error): busy')
-    cause = convert_reason_to_cause(reason, "a", None, 3)
-    assert (cause.action, cause.resource, cause.text) == ("stop", "x", "busy")
 
 
 def test_fail_count_keeps_its_failure_after_another_is_reported() -> None:
@@ -91,7 +84,7 @@ def test_failure_found_by_a_survey_keeps_its_fields() -> None:
     )
     state = replace_member(state, replace(state.member(record.owner), survey=survey))
     (failed,) = SurveyComparison(state).records
-    assert convert_reason_to_cause(failed.because, "a", failed.agent_failure, 4) == REWORDED.to_cause("a")
+    assert convert_reason_to_cause(failed.because, "a", failed.agent_failure) == REWORDED.to_cause("a")
 
 
 def test_failure_stored_without_quorum_keeps_its_fields() -> None:
@@ -104,20 +97,17 @@ def test_failure_stored_without_quorum_keeps_its_fields() -> None:
     ((name, text, failure),) = list_unreported_failures(session, NodeWork(services=(work,)))
     store = add_failure(state.store, name, record.owner, text, failure)
     failed = restore_fields(state, get_record(store, FIELDS, name)).service(name)
-    assert convert_reason_to_cause(failed.because, "a", failed.agent_failure, 4) == REWORDED.to_cause("a")
+    assert convert_reason_to_cause(failed.because, "a", failed.agent_failure) == REWORDED.to_cause("a")
 
 
-def test_protocol_3_neither_sends_nor_records_the_fields() -> None:
+def test_report_carries_the_fields_into_the_record() -> None:
     plain = StatusCheckFailed(service=WEB, generation=0, text=REWORDED.text)
     work = ServiceWork(name=WEB, agent_failure=REWORDED)
-    assert attach_agent_failure(plain, work, 3) == plain
-    report = attach_agent_failure(plain, work, 4)
+    report = attach_agent_failure(plain, work)
     before = ServiceRecord(name=WEB)
     after = replace(before, because=ReasonCode.CHECK_FAILED(text=report.text))
-    assert record_agent_failure(before, after, report, 3) == after
-    recorded = record_agent_failure(before, after, report, 4)
+    recorded = record_agent_failure(before, after, report)
     assert recorded.agent_failure == REWORDED
-    assert encode_for_protocol(recorded, 3) == encode_for_protocol(after, 3)
 
 
 def test_status_warns_that_the_cleanup_of_an_unproven_follower_may_move_its_leader() -> None:

@@ -80,13 +80,10 @@ def test_one_working_node_fences_for_an_unfinished_withdrawal(mounts: str, fence
         assert list_unfinished_withdrawals(state, me) == ({(3, "/srv/web")} if me in fencers else set())
 
 
-@pytest.mark.parametrize(
-    ("code", "protocol", "how"),
-    [("STALE_DLM_LOCKS", 5, "agent"), ("STALE_DLM_LOCKS", 4, "external"), ("FENCED_MANUALLY", 5, "external")],
-)
-def test_fencing_for_locks_is_not_attributed_to_an_operator(code: str, protocol: int, how: str) -> None:
+@pytest.mark.parametrize(("code", "how"), [("STALE_DLM_LOCKS", "agent"), ("FENCED_MANUALLY", "external")])
+def test_fencing_for_locks_is_not_attributed_to_an_operator(code: str, how: str) -> None:
     state, member = build_state()
-    state = membership.mark_member_lost(replace(state, protocol=protocol), member, NO_REASON)
+    state = membership.mark_member_lost(state, member, NO_REASON)
     cut = Cut(
         nodeid=member.nodeid, incarnation=member.incarnation, by=1, because=ReasonCode[code](node="vapp1")
     )

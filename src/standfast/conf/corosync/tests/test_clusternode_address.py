@@ -2,7 +2,6 @@
 
 import pytest
 
-from standfast.cluster.replication.feature_level import find_config_feature_level
 from standfast.conf.corosync.corosync_nodes import find_rendered_addresses
 from standfast.conf.corosync.reload import STOP, list_reload_obstacles
 from standfast.conf.corosync.tests.corosync_texts import cluster, lines
@@ -36,11 +35,6 @@ def test_address_replaces_the_name_on_link_0():
     assert not loaded.lines
     assert [list_link_names(node) for node in loaded.cluster.nodes] == [("10.1.5.1",), ("b",), ("c",)]
     assert list_links(loaded.document) == [{"a": "10.1.5.1", "b": "b", "c": "c"}]
-
-
-def test_earlier_releases_are_refused_because_they_would_use_the_name():
-    assert find_config_feature_level(load_config("10.1.5.1")).level == 3
-    assert find_config_feature_level(load_cluster("f", cluster().encode())).level == 1
 
 
 def test_new_address_needs_a_full_stop():

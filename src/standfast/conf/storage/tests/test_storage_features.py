@@ -2,10 +2,6 @@
 
 import pytest
 
-from standfast.conf.corosync.release_defaults import (
-    apply_first_release_defaults,
-    apply_second_release_defaults,
-)
 from standfast.conf.edit import storage_edits
 from standfast.conf.load import load
 from standfast.conf.model import StorageFeature
@@ -59,9 +55,7 @@ def test_mount_point_stays_text():
     assert load("f", text.encode()).cluster.dlm.mounts[0].mountpoint == '/srv/"<&é'
 
 
-@pytest.mark.parametrize("apply", [apply_first_release_defaults, apply_second_release_defaults])
-def test_disabled_quorum_disk_keeps_the_long_token_only_for_earlier_releases(apply):
+def test_disabled_quorum_disk_does_not_keep_the_long_token():
     legacy, disabled = read('<quorumd label="q"/>'), read('<quorumd label="q" enabled="0"/>')
     assert (legacy.cluster.token_ms, disabled.cluster.token_ms) == (10_000, 3_000)
     assert "[I49]" not in "".join(disabled.lines)
-    assert apply(disabled.cluster, disabled.document.root) == apply(legacy.cluster, legacy.document.root)

@@ -133,20 +133,19 @@ def test_version_list_names_the_authors_from_the_event_log(visitor: Visitor) -> 
     assert html.fromstring(visitor.get(HERE)[1]).find_class("author")[0].text == "root"
 
 
-@pytest.mark.parametrize("protocol", [0, PROTOCOL_VERSION])
-@pytest.mark.parametrize(
-    "text", ['<clone><service name="c"/></clone>', '<service name="c"><after service="web"/></service>']
-)
-def test_review_refuses_what_an_earlier_release_would_ignore(
-    tmp_path: Path, protocol: int, text: str
-) -> None:
+@pytest.mark.parametrize("protocol", [PROTOCOL_VERSION - 1, PROTOCOL_VERSION])
+def test_review_refuses_what_an_earlier_release_would_ignore(tmp_path: Path, protocol: int) -> None:
+    text = '<service name="c"><ip address="10.0.0.99"/><endpoint name="e" tcp=":80"/></service>'
     clusters = tuple(
         replace(one, status=one.status and replace(one.status, protocol=protocol)) for one in ALL
     )
     visitor = Visitor(tmp_path, clusters, NOW_MS)
     add_text(visitor, open_editor(visitor), text)
     page = visitor.get(f"{HERE}/plan")[1]
-    assert ("upgrade all nodes first" in page, ">Activate<" in page) == (not protocol, bool(protocol))
+    assert ("upgrade all nodes first" in page, ">Activate<" in page) == (
+        protocol < PROTOCOL_VERSION,
+        protocol == PROTOCOL_VERSION,
+    )
 
 
 def set_active_version(visitor: Visitor, version: int) -> None:

@@ -9,13 +9,12 @@ from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.chronicle import Step
 from standfast.devtools.simulation.rules import verdict
 from standfast.ids import NodeId
-from standfast.wire.protocol_versions import CONFIG_OFFER_SINCE
 
 
 def check_newest_config_wins(history: Sequence[Step]) -> verdict.Verdict:
     """C1: after all daemons have stopped, the newest file with which one restarts eventually becomes active.
 
-    Unless operators have proposed another since or have put one there, or a release has run that offers no file.
+    Unless operators have proposed another since or have put one there.
     """
     disks: dict[NodeId, int] = {}
     active: dict[NodeId, int] = {}
@@ -41,7 +40,6 @@ def check_newest_config_wins(history: Sequence[Step]) -> verdict.Verdict:
                         "C1", step.at_ms, f"what is on the disk of node {step.nodeid} is not known"
                     )
                 up.add(step.nodeid)
-                is_exempt |= step.protocol < CONFIG_OFFER_SINCE
                 newest = max(newest, disks[step.nodeid])
             case steps.DaemonDown() | steps.PowerOff():
                 up.discard(step.nodeid)

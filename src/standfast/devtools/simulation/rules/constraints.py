@@ -13,10 +13,8 @@ from standfast.devtools.simulation.chronicle import ActualState
 from standfast.devtools.simulation.rules.instances import Instance, InstanceRule, passes_test
 from standfast.devtools.simulation.trees import list_elements
 from standfast.resources.special_attributes import INDEPENDENT
-from standfast.wire.protocol_versions import CLONES_SINCE
 
 UNPLANNED_WAIT_MS = 10_000  # how long an unplanned stop waits for dependents, on the fastest simulated clock
-STOP_ORDER_SINCE = CLONES_SINCE  # before this protocol, `depend` orders only starts
 
 
 class Colocation(InstanceRule):
@@ -103,8 +101,6 @@ class StartOrder(InstanceRule):
         """Look for a provider of each dependency."""
         if instance.started_ms < inf:  # a change of a running service
             return
-        if self.instances.oldest_protocol < STOP_ORDER_SINCE:  # a dependency can end just before a start
-            return
         for rule in instance.list_constraints(Relation.AFTER, with_soft=True):
             is_informed = not self.instances.was_troubled(instance.nodeid)
             believed = self.instances.list_believed(
@@ -123,8 +119,6 @@ class StopOrder(InstanceRule):
     def check_stop(self, instance: Instance) -> Iterator[str]:
         """Look for dependents that are left without a provider."""
         instances = self.instances
-        if instances.oldest_protocol < STOP_ORDER_SINCE:
-            return
         trouble_ms = (
             instances.trouble_began_ms[instance.nodeid] if instances.was_troubled(instance.nodeid) else inf
         )

@@ -21,7 +21,6 @@ from standfast.ids import NodeId, ServiceName
 from standfast.membership.votes import allows_minority_quorum, can_start_without
 from standfast.services.state.probation import PROBATION_MS_MAX
 from standfast.wire.health import Problem, ProblemKind
-from standfast.wire.protocol_versions import DISABLE_REASON_SINCE
 
 _REQUESTS: dict[str, tuple[str, ...]] = {
     ProblemKind.MAINTENANCE: ("maintenance on",),
@@ -186,8 +185,7 @@ class FalseAlarm(InstanceRule):
         """Return True if the status rightly attributes a disabled service to an operator, or to a failure."""
         if not problem.planned:
             return "failure" in events
-        may_have_lost_reason = self.instances.oldest_protocol < DISABLE_REASON_SINCE
-        return "disable" in events or (may_have_lost_reason and "failure" in events)
+        return "disable" in events
 
     def _is_faulty(self, nodeid: NodeId) -> bool:
         return self.instances.faults.is_faulty(nodeid, self.instances.now_ms)

@@ -16,7 +16,6 @@ from standfast.devtools.simulation.rules.relations import find_related
 from standfast.ids import NodeId, ServiceName
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.bans import make_ban_name
-from standfast.wire.protocol_versions import UNIT_PLACEMENT_SINCE
 
 _Running = tuple[ServiceName, bool, NodeId]  # a service, whether it is its primary role, and the node
 IsDefective = Callable[[ServiceName, NodeId], bool]
@@ -86,8 +85,7 @@ class FinalPlacement:
     def _could_move_leaders(self, follower: ServiceName, nodeid: NodeId, is_defective: IsDefective) -> bool:
         """Return True if a stopped follower and its leaders would all work on this node, where none has failed before."""
         service = self._services[get_configured_name(follower)]
-        # Beside an earlier release, the cluster must place services as that release does, which moves no leader.
-        if service.clone is not None or self._state.protocol < UNIT_PLACEMENT_SINCE:
+        if service.clone is not None:
             return False
         unit = self._find_unit(service.name)
         if any(r.is_unproven and r.failed_on and (r.name, False) in unit for r in self._state.services):

@@ -11,7 +11,6 @@ from standfast.cluster.locks import manager
 from standfast.cluster.locks.facts import BLOCK_TOKENS, TokensRequested, apply_lock_fact
 from standfast.cluster.locks.table import Claim, LockMessage, LockTable
 from standfast.cluster.participant_effects import Send
-from standfast.cluster.replication.feature_level import find_required_feature_level
 from standfast.cluster.state import ClusterState, TokenBlock
 from standfast.devtools.simulation.scenario import Scenario
 from standfast.devtools.simulation.world import World
@@ -99,14 +98,14 @@ def test_stored_block_keeps_tokens_rising_if_the_clock_is_set_back(world: World)
     assert apply_lock_fact(cold, TokensRequested(cold.begun_view, 0), 1).tokens.number * BLOCK_TOKENS > first
 
 
-def test_earlier_releases_are_excluded_only_while_locks_are_in_use(world: World) -> None:
+def test_member_uses_locks_only_until_it_has_been_idle(world: World) -> None:
     acquire(world, 2, "first")
-    assert find_required_feature_level(get_state(world)).reason == "applications on node2 use locks"
+    assert [member.nodeid for member in get_state(world).members if member.uses_locks] == [2]
     world.locks._release(world.machines[2], "first")
     wait(world, manager.IDLE_MS)
     world.locks.advance(world.machines[2])
     wait(world)
-    assert find_required_feature_level(get_state(world)).level == 1
+    assert not any(member.uses_locks for member in get_state(world).members)
 
 
 def test_holder_that_survived_a_fencing_is_revoked(world: World) -> None:

@@ -86,7 +86,7 @@ def test_plan_lists_both_stops_when_services_exchange_resources():
     }
 
 
-def plan_change(before, after, owner_protocol=None):
+def plan_change(before, after):
     """Return the steps from one content of <rm> to another, while the services `one` and `two` run."""
     story = ClusterStory()
     for command in ("nodes 1 2", "service service:one", "service service:two", "begin"):
@@ -101,9 +101,6 @@ def plan_change(before, after, owner_protocol=None):
         )
         for rm in (before, after)
     )
-    if owner_protocol:
-        members = tuple(replace(member, protocol=owner_protocol) for member in state.members)
-        state = replace(state, members=members, protocol=owner_protocol)
     new = replace(new, config_version=2)
     return plan_config_update(
         replace(state, config=old), "", new, forest_of, nodeid=NodeId(1), on_corosync=False
@@ -121,11 +118,9 @@ def plan_change(before, after, owner_protocol=None):
         ('><process name="p" command="/a" {}/>', 'stop_signal="INT" startup_wait="3"'),
     ],
 )
-def test_policy_change_interrupts_nothing_unless_the_owner_has_an_older_release(inside, policy):
+def test_policy_change_interrupts_nothing(inside, policy):
     before, after = (f'<service name="one"{inside.format(text)}</service>' for text in ("", policy))
     assert [(step.what, step.outage_ms) for step in plan_change(before, after)] == [("tell", 0)]
-    (step,) = plan_change(before, after, owner_protocol=2)
-    assert step.what in {"restart", "change"}
 
 
 def test_plan_names_no_node_for_a_service_that_cannot_start_or_its_dependents():
@@ -138,11 +133,10 @@ def test_plan_names_no_node_for_a_service_that_cannot_start_or_its_dependents():
     assert 'no agent for "ocf.site.absent"' in step.because
 
 
-@pytest.mark.parametrize(("protocol", "is_outage"), [(4, True), (5, False)])
-def test_removal_of_a_scheduled_job_is_no_outage_unless_a_member_has_an_older_release(protocol, is_outage):
+def test_removal_of_a_scheduled_job_is_no_outage():
     before = '<service name="one"><cron name="j" schedule="@daily" command="/j" path="/p"/></service>'
-    (step,) = plan_change(before, '<service name="one"/>', owner_protocol=protocol)
-    assert (step.stops, step.outage_ms != 0) == (("cron:j",), is_outage)
+    (step,) = plan_change(before, '<service name="one"/>')
+    assert (step.stops, step.outage_ms) == (("cron:j",), 0)
 
 
 @pytest.mark.parametrize(("host", "losses"), [("10.0.0.1", 1), ("10.0.0.2", 0), ("", 0), ("192.0.2.1", 0)])

@@ -22,8 +22,8 @@ NODES = "".join(f'<clusternode name="{name}" nodeid="{n}"/>' for n, name in enum
 CONF = f'<cluster name="c" config_version="1"><clusternodes>{NODES}</clusternodes></cluster>'
 
 
-def node_in(members: tuple[int, ...], oldest: int = 2) -> Participant:
-    """Node a, which hears these; the last of them speaks that version of the protocol."""
+def node_in(members: tuple[int, ...]) -> Participant:
+    """Node a, which hears these."""
     config = load("cluster.conf", CONF.encode()).cluster
     assert config is not None
     me = Identity(cluster="c", nodeid=NodeId(1), name="a", incarnation=Incarnation("i"), boot_id=BootId("b"))
@@ -32,7 +32,7 @@ def node_in(members: tuple[int, ...], oldest: int = 2) -> Participant:
     view = View(view_id=1, members=nodeids, joined=nodeids, left=(), hosts=nodeids)
     node, _ = core.step(node, ViewChanged(view), 0, 0)
     hello = build_hello(node.session)
-    hellos = tuple(replace(hello, nodeid=n, protocol=oldest if n == nodeids[-1] else 2) for n in nodeids)
+    hellos = tuple(replace(hello, nodeid=n) for n in nodeids)
     return replace(node, session=replace(node.session, hellos=hellos))
 
 
@@ -84,12 +84,3 @@ def test_who_tells_more_than_was_asked_for_is_not_kept() -> None:
     parts = asked(node_in((1, 2)), answer)[-1]
     assert isinstance(parts, ClusterSupportData)
     assert parts.parts[0] == NodeSupportData("b", "", "it sent more data than requested")
-
-
-def test_nobody_is_asked_while_a_node_of_an_earlier_release_could_not_read_it() -> None:
-    def answer(_desk: SupportHandler, _question: SupportRequested) -> None:
-        raise AssertionError("nothing may be sent")
-
-    parts = asked(node_in((1, 2, 3), oldest=1), answer)[-1]
-    assert isinstance(parts, ClusterSupportData)
-    assert "a node runs an earlier release" in parts.parts[0].trouble

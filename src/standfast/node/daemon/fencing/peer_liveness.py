@@ -3,12 +3,10 @@
 import asyncio
 from itertools import count
 
-from standfast.cluster.participant import compute_permission
 from standfast.cluster.participant_events import EntryDelivered, Event
 from standfast.cluster.replication.query_entries import PeerAnswered, PeerAsked
 from standfast.cluster.state import Member
 from standfast.node.daemon.runtime import DaemonRuntime
-from standfast.wire.protocol_versions import PEER_QUESTIONS_SINCE
 from standfast.wire.storage_inspection import InspectStorage
 
 POLL_S = 0.25
@@ -23,7 +21,7 @@ async def is_member_running(runtime: DaemonRuntime, member: Member, grace_s: flo
     Membership alone proves nothing, because a node without power remains a member until the timers expire.
     """
     me, loop, answered = runtime.setup.me, asyncio.get_running_loop(), asyncio.Event()
-    # An empty inspection reads no disk, and earlier releases answer it too.
+    # An empty inspection reads no disk.
     question = PeerAsked(
         id=f"{me.nodeid}.{me.incarnation}.alive.{next(_numbers)}",
         nodeid=member.nodeid,
@@ -38,7 +36,7 @@ async def is_member_running(runtime: DaemonRuntime, member: Member, grace_s: flo
         ):
             answered.set()
 
-    ask_at, asked_view, can_ask = loop.time() + grace_s, None, True
+    ask_at, asked_view = loop.time() + grace_s, None
     token_s = runtime.get_participant().session.config.token_ms / 1000
     runtime.dispatcher.step_listeners.append(detect_answer)
     try:
@@ -55,11 +53,10 @@ async def is_member_running(runtime: DaemonRuntime, member: Member, grace_s: flo
                 return False
             if answered.is_set() and member.nodeid in node.session.synced:
                 return True
-            can_ask = compute_permission(node).view_protocol >= PEER_QUESTIONS_SINCE
-            if can_ask and loop.time() >= ask_at and asked_view != view.view_id:
+            if loop.time() >= ask_at and asked_view != view.view_id:
                 asked_view = view.view_id
                 runtime.send(question)
             await asyncio.sleep(POLL_S)
     finally:
         runtime.dispatcher.step_listeners.remove(detect_answer)
-    return not can_ask  # with the earliest releases, only the membership can tell
+    return False

@@ -9,14 +9,13 @@ from collections.abc import Callable, Mapping
 
 from standfast.cluster.entry import Entry
 from standfast.cluster.explanation.status_warnings import format_rough_duration
-from standfast.cluster.participant import Participant, compute_permission
+from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import EntryDelivered, Event
 from standfast.cluster.replication.query_entries import ClockReported, ClockRequested
 from standfast.cluster.state import MemberStatus
 from standfast.node.ledger.clock_difference import compute_proven_offset_ms
 from standfast.node.stall_detection import read_boottime_ms
 from standfast.wire.health import WarningFields
-from standfast.wire.protocol_versions import IMPAIRMENT_SINCE
 
 OFFSET_MS_MAX = 60_000
 STEP_MS_MIN = 5000
@@ -38,7 +37,7 @@ class ClockWatch:
     def compare_if_due(self, node: Participant) -> None:
         """Ask for the members' time if a comparison is due."""
         view, now_ms = node.session.view, read_boottime_ms()
-        if view is None or len(view.members) == 1 or not _can_compare(node):
+        if view is None or len(view.members) == 1:
             self.warning = None
             return
         if _awaits_daemon(node):
@@ -59,7 +58,7 @@ class ClockWatch:
         if not isinstance(event, EntryDelivered):
             return
         entry, me, view = event.entry, node.session.me, node.session.view
-        if isinstance(entry, ClockRequested) and entry.nodeid != me.nodeid and _can_compare(node):
+        if isinstance(entry, ClockRequested) and entry.nodeid != me.nodeid:
             self._send(ClockReported(request=entry, name=me.name, wall_ms=time.time_ns() // 1_000_000))
         elif isinstance(entry, ClockReported) and entry.request == ClockRequested(
             nodeid=me.nodeid, sent_ms=self._asked_ms
@@ -86,10 +85,6 @@ def assess_clock(offsets_ms: Mapping[str, int]) -> WarningFields | None:
 
 
 def _awaits_daemon(node: Participant) -> bool:
-    """Return True while a daemon restarts or joins. It may have a release that cannot read the question."""
+    """Return True while a daemon restarts or joins. It could not answer yet."""
     state = node.session.state
     return state is None or any(member.status is not MemberStatus.ONLINE for member in state.members)
-
-
-def _can_compare(node: Participant) -> bool:
-    return compute_permission(node).view_protocol >= IMPAIRMENT_SINCE

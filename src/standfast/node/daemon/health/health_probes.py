@@ -31,7 +31,6 @@ from standfast.this_machine.host_lookup import find_names_not_in_hosts_file
 from standfast.this_machine.replaced_code import list_deleted_mapped_binaries
 from standfast.wire.health import Check, WarningFields
 from standfast.wire.paths import paths_under
-from standfast.wire.protocol_versions import BOOT_WARNING_SINCE
 
 NAMES_MAX = 3  # listed in one warning
 _COROSYNC_PROCESSES = (
@@ -57,7 +56,6 @@ class ProbeContext(Struct, frozen=True, kw_only=True):
     prefix: str  # as for wire.paths.paths_under
     path: str  # the agents' PATH
     has_corosync: bool
-    protocol: int = 0  # of the cluster; 0 until this node has joined
 
 
 Probe = Callable[[ProbeContext], Iterable[WarningFields]]
@@ -173,9 +171,7 @@ def probe_start_at_boot(context: ProbeContext) -> Iterator[WarningFields]:
     It looks for the link that enables the unit, which is much cheaper than running systemctl.
     """
     root = Path(context.prefix or "/")
-    if context.protocol < BOOT_WARNING_SINCE or DAEMON_UNIT.encode() not in read_file(
-        root / "proc/self/cgroup"
-    ):
+    if DAEMON_UNIT.encode() not in read_file(root / "proc/self/cgroup"):
         return
     dependencies = (path for name in _UNIT_DIRECTORIES for path in (root / name).glob("*.target.*"))
     if not any(os.path.lexists(directory / DAEMON_UNIT) for directory in dependencies):

@@ -286,5 +286,4 @@ class HealthSubsystem(Subsystem):
             prefix=self._setup.paths.prefix,
             path=self._setup.path,
             has_corosync=self._corosync is not None,
-            protocol=0 if session.state is None else session.state.protocol,
         )

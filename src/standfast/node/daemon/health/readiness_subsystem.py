@@ -39,7 +39,6 @@ from standfast.node.services.readiness_inputs import (
     limit_results,
     list_virtual_ips,
     localize_agents,
-    remove_finding_kinds,
     update_owner_reports,
 )
 from standfast.services.scheduler.placement import make_constraints
@@ -51,7 +50,6 @@ from standfast.wire.control.readiness import (
     ReadinessQuestion,
 )
 from standfast.wire.health import Check, WarningFields
-from standfast.wire.protocol_versions import FINDING_KINDS_SINCE
 from standfast.wire.readiness import (
     CheckRequest,
     FindingKind,
@@ -407,8 +405,6 @@ class ReadinessSubsystem(Subsystem):
             )
             for checked in self._checked.values()
         )
-        if state.protocol < FINDING_KINDS_SINCE:
-            results = tuple(map(remove_finding_kinds, results))
         warnings: dict[str, WarningFields] = {}
         if not_ready := [(result.name, finding) for result in results if (finding := result.obstacle)]:
             constraints = make_constraints(build_scheduler_context(state, state.now_ms).placement)

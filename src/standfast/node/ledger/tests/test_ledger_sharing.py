@@ -341,16 +341,16 @@ def test_nothing_is_said_where_nobody_hears_it_or_nobody_decides(tmp_path: Path)
         assert ring.said == []
 
 
-def test_nothing_is_said_before_all_can_read_it_and_the_node_takes_part(tmp_path: Path) -> None:
+def test_nothing_is_said_before_the_node_takes_part(tmp_path: Path) -> None:
     ring = Ring(tmp_path)
     now = ring.participant(ONE)
     state = now.session.state
     assert state is not None
     joining = tuple(replace(m, status=MemberStatus.SYNCED) if m.nodeid == ONE else m for m in state.members)
-    for early in (replace(state, protocol=module.LEDGER_SINCE - 1), replace(state, members=joining)):
-        ring.story.world.machines[ONE].daemon = replace(now, session=replace(now.session, state=early))
-        ring.play(partial(_say, ring))
-        assert ring.said == []
+    early = replace(state, members=joining)
+    ring.story.world.machines[ONE].daemon = replace(now, session=replace(now.session, state=early))
+    ring.play(partial(_say, ring))
+    assert ring.said == []
 
 
 async def _say(ring: Ring) -> None:

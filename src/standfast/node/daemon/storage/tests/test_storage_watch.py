@@ -1,11 +1,10 @@
-"""A node's storage report is bounded, survives broken probes, and is replicated only from protocol 3 on."""
+"""A node's storage report is bounded, survives broken probes, and is replicated."""
 
 import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-import pytest
 from msgspec.structs import replace
 
 from standfast.cluster.apply import apply_observation
@@ -89,9 +88,8 @@ def test_many_multipath_disks_hide_no_other_item() -> None:
     assert {one.storage_kind for _, one in list_storage_warnings(items)} == {disk.kind, quorum.kind}
 
 
-@pytest.mark.parametrize(("protocol", "expected"), [(2, ()), (3, (MOUNT,))])
-def test_report_enters_the_state_from_protocol_3(protocol: int, expected: tuple[StorageItem, ...]) -> None:
-    state = replace(state_after(), protocol=protocol)
+def test_report_enters_the_state() -> None:
+    state = state_after()
     member = state.members[0]
     entry = Observation(incarnation=member.incarnation, fact=HealthReported(remarks=(), storage=(MOUNT,)))
-    assert apply_observation(state, entry, member.nodeid).members[0].storage == expected
+    assert apply_observation(state, entry, member.nodeid).members[0].storage == (MOUNT,)
