@@ -59,7 +59,8 @@ _CALL_NAMES = {
 class WaitKind(Enum):
     """What a thread waits for."""
 
-    RUNNING = auto()  # or it waits for a disk
+    RUNNING = auto()  # or it waits for a processor
+    DISK = auto()  # an uninterruptible wait
     BLOCKED = auto()  # a lock without a timeout, or a full pipe; or it is suspended
     TIMED_LOCK = auto()
     TIMER = auto()
@@ -91,8 +92,10 @@ def _read_wait(pid: int, task: str) -> ThreadWait | None:
     state = read_proc_file(pid, f"{task}/stat").rpartition(b")")[2].split()[0]
     if state in b"ZX":
         return None
+    if state in b"Tt":
+        return ThreadWait(WaitKind.BLOCKED)
     if state != b"S":
-        return ThreadWait(WaitKind.BLOCKED if state in b"Tt" else WaitKind.RUNNING)
+        return ThreadWait(WaitKind.RUNNING if state == b"R" else WaitKind.DISK)
     try:
         number, *arguments = read_proc_file(pid, f"{task}/syscall").split()
         if not number.isdigit():

@@ -98,6 +98,7 @@ class AcceptQueue:
         self._no_io_s = 0.0  # the part of that without significant I/O
         self._idle_s = 0.0  # the part of that without significant computing, or a wait that may end
         self._owed_s = 0.0  # the part of the silence since it last waited for its clients
+        self._runnable_s = 0.0  # since a sample last found no thread that was ready to run
         self._accepted_max = 0  # the most connections that the server has had in one sample
         self._is_starting = False
         self._waiting: set[int] | None = None  # by cookie; None unless the last sample had the connections
@@ -211,7 +212,9 @@ class AcceptQueue:
         self._no_io_s += elapsed_s
         self._idle_s += elapsed_s
         self._owed_s += elapsed_s
-        if work.is_delayed:
+        # On an overloaded node, a server that computes all the time may get less than BUSY_CPU_SHARE.
+        self._runnable_s = self._runnable_s + elapsed_s if WaitKind.RUNNING in work.kinds else 0.0
+        if work.is_delayed or self._runnable_s >= WORK_WINDOW_S:
             self._idle_s = 0.0
         self._work.append((self._stuck_s, work.cpu_s, work.io_bytes))
         began_s, cpu_s, io_bytes = self._work[0]
@@ -225,6 +228,7 @@ class AcceptQueue:
 
     def _restart_timers(self) -> None:
         self._stuck_s = self._silent_s = self._no_io_s = self._idle_s = self._owed_s = 0.0
+        self._runnable_s = 0.0
         self._work.clear()
 
 

@@ -97,6 +97,11 @@ HANG = "hung 12, failed 41"
             id="endless loop",
         ),
         pytest.param(
+            lambda _: (1, [REQUEST, *list_waiting(1)], wait_for(ThreadWait(WaitKind.RUNNING))),
+            "busy 12, overloaded 61, failed 241",
+            id="endless loop on an overloaded node",
+        ),
+        pytest.param(
             lambda t: (1, [REQUEST, *list_waiting(1)], Work(io_bytes=min(t, 30) * 10**6)),
             "busy 12, hung 48, failed 77",
             id="hangs after a backup",
