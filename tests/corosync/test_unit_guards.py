@@ -61,8 +61,8 @@ def await_guard(machine: BootedMachine, unit: str) -> None:
     eventually(lambda: "standfast-guard" in machine.unit(unit, "DropInPaths"), what=f"{unit} is guarded")
 
 
-def create_service(machine: BootedMachine, *words: str) -> None:
-    machine.must("standfast", "service", "create", *words, "--wait", "--yes")
+def create_service(machine: BootedMachine, *words: str) -> str:
+    return machine.must("standfast", "service", "create", *words, "--wait", "--yes")
 
 
 def list_active(machine: BootedMachine, *units: str) -> list[str]:
@@ -106,7 +106,7 @@ def run_server(pair: Pair, unit: str, port: int, *resource: str) -> Iterator[Pai
     """Make a service of a server whose unit runs on both nodes. Yield its owner and standby, and expect no failure."""
     for machine in pair:
         machine.must("sh", "-ec", f"systemctl enable {unit}; systemctl start {unit}")
-    create_service(pair[0], unit, "recovery=relocate", "--resource", *resource)
+    assert "in use" not in create_service(pair[0], unit, "recovery=relocate", "--resource", *resource)
     (owner,) = (machine for machine in pair if list_listeners(machine, port))
     (standby,) = (machine for machine in pair if machine is not owner)
     yield owner, standby
@@ -326,6 +326,10 @@ def test_redis_with_an_included_file_replaces_its_unit(pair: Pair) -> None:
         pair, "redis-server", 6379, "redis", "redis_options=--include /etc/redis/limits.conf"
     ) as (_, standby):
         assert not can_start(standby, "redis-server")
+        standby.must("standfast", "service", "freeze", "redis-server")
+        eventually(lambda: can_start(standby, "redis-server"), what="the unit is given back")
+        standby.must("standfast", "service", "unfreeze", "redis-server")
+        eventually(lambda: not list_active(standby, "redis-server"), what="the unit is stopped", within_s=120)
 
 
 @pytest.mark.long

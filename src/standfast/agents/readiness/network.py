@@ -24,8 +24,11 @@ from standfast.agents.network.lvs_table import VirtualServer
 from standfast.agents.readiness.inspection import Batch, Inspection, get_instance_name
 from standfast.agents.readiness.programs import require_command, require_installed, require_kernel_module
 from standfast.agents.readiness.servers import require_server_program
+from standfast.agents.servers.duplicate_processes import is_in_unit
 from standfast.conf.syntax.values import parse_zone
 from standfast.linux import process_table
+from standfast.linux.unit_guard import read_local_config
+from standfast.resources.managed_units import list_replaced_units
 from standfast.resources.real_servers import parse_servers
 from standfast.resources.value_rules import check_command
 from standfast.this_machine.own_configuration import (
@@ -175,6 +178,8 @@ def _iter_port_conflicts(check: Inspection, listeners: set[Listener]) -> Iterato
         if not inodes or not _is_port_taken(wanted):
             continue
         pid = check.batch.look_up(_map_sockets_to_pids).get(inodes[0])
+        if pid and not check.is_running_here and is_in_unit(pid, _iter_replaced_units(check)):
+            continue  # the start stops that unit
         name = process_table.read_process_name(pid) if pid else "another program"
         cause = f"port {wanted.port} is in use by {name}"
         if pid is None or name in _PORT_FORWARDERS or _may_belong_to_cluster(check, pid):
@@ -226,6 +231,14 @@ def _is_port_taken(wanted: Listener) -> bool:
     except OSError as error:
         return error.errno == errno.EADDRINUSE
     return False
+
+
+def _iter_replaced_units(check: Inspection) -> Iterator[str]:
+    for resource in check.service.resources:
+        if not resource.agent:
+            yield from list_replaced_units(
+                resource.type.lower(), dict(resource.parameters), read_local_config
+            )
 
 
 def _may_belong_to_cluster(check: Inspection, pid: int) -> bool:

@@ -6,8 +6,13 @@ from functools import partial
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.readiness import databases, guests, network, pointer, programs, servers, storage, units
 from standfast.agents.readiness.inspection import Batch, Inspection
-from standfast.agents.servers.duplicate_processes import is_service_process, list_unmanaged_instances
+from standfast.agents.servers.duplicate_processes import (
+    is_in_unit,
+    is_service_process,
+    list_unmanaged_instances,
+)
 from standfast.agents.servers.second_instances import RECOGNIZED_TYPES, list_running_programs
+from standfast.agents.servers.unit_forwarding import list_guarded_units
 from standfast.resources.value_rules import ParameterRole
 from standfast.this_machine.parameter_rules import find_invalid_values
 from standfast.wire.readiness import (
@@ -107,9 +112,14 @@ def _run_check(function: Check, check: Inspection) -> None:
 
 def _check_second_instances(check: Inspection) -> None:
     running = check.batch.look_up(list_running_programs)
-    for instance in list_unmanaged_instances(check.build_agent_environment(), running):
+    env = check.build_agent_environment()
+    for instance in list_unmanaged_instances(env, running):
         pid, name = instance.pid, instance.name
-        if is_service_process(pid):
+        if guarded := [
+            unit for unit in list_guarded_units(env, check.resource.type.lower()) if is_in_unit(pid, (unit,))
+        ]:
+            check.report_duplicate(guarded[0], f"systemctl stop {guarded[0]}")
+        elif is_service_process(pid):
             remedy = f"stop and disable what starts it; see: systemctl status {pid}"
             check.report_possible_duplicate(f"a systemd unit runs {name}", remedy)
         elif instance.is_certain:

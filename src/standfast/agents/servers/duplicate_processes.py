@@ -160,6 +160,12 @@ def is_service_process(pid: int) -> bool:
     return ".service" in groups.rpartition("/")[2] or f"/{DIRECTORY}/" in groups
 
 
+def is_in_unit(pid: int, units: Iterable[str]) -> bool:
+    """Return whether a process belongs to one of these systemd units."""
+    groups = _read_control_groups(pid)
+    return any(f"/{unit}\n" in groups for unit in units)
+
+
 def _read_control_groups(pid: int) -> str:
     with suppress(OSError):
         return Path(f"/proc/{pid}/cgroup").read_text(errors="replace")
