@@ -33,6 +33,7 @@ class Event(NamedTuple):
     planned_starts: int = 0  # of a server on each node
     copy_starts: int = 0  # further ones, of a replicated server
     is_move: bool = False
+    is_upgrade: bool = False
     may_alert: bool = False  # clients wait so long that an alert is true; it must be cleared
     report_s_max: float = math.inf  # the benchmark's targets
     outage_s_max: float = math.inf
@@ -148,7 +149,7 @@ EVENTS = (
     ),
     Event("disk-freeze", _freeze_disks, may_alert=True),
     Event("crash-loop", _crash_at_each_start, _repair_servers, is_harmful=True, outage_s_max=60),
-    Event("package-upgrade", lambda lab: upgrade_packages(lab, lab.owner)),
+    Event("package-upgrade", lambda lab: upgrade_packages(lab, lab.owner), is_upgrade=True),
     Event(
         "lost-link",
         lambda lab: _set_service_link(lab, "down"),

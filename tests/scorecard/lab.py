@@ -159,10 +159,10 @@ class Lab:
         return [(self.directory / node.name / workload.program).read_bytes()[1] for node in self.nodes]
 
     def count_running_nodes(self, workload: Workload) -> int:
-        """Return how many nodes have a process of the server."""
-        return sum(
-            node.is_on and not node.run("pgrep", "-x", workload.program).returncode for node in self.nodes
-        )
+        """Return how many nodes have a process of the server. A readiness check runs its program only for a query."""
+        outputs = (node.run("pgrep", "-ax", workload.program).stdout for node in self.nodes if node.is_on)
+        queries = {"-t", "--help", "--version", "<defunct>"}
+        return sum(any(queries.isdisjoint(line.split()) for line in text.splitlines()) for text in outputs)
 
     def locate_services(self) -> dict[Workload, list[BootedMachine]]:
         """Return the nodes that have each workload's virtual IP."""

@@ -146,11 +146,13 @@ def _judge_outcome(lab: Lab, event: Event, workload: Workload, starts_before: li
     starts = max(now - before for now, before in zip(lab.count_starts(workload), starts_before, strict=True))
     # The restart of a replicated database includes a switchover, which restarts the old primary once more.
     is_switchover = workload.is_replicated and event.planned_starts > 0
+    allowed = event.planned_starts + is_switchover + workload.is_replicated * event.copy_starts
+    allowed += event.is_upgrade * workload.upgrade_starts
     if lab.fenced:
         yield "fenced"
     elif nodes != [lab.owner] and not (event.is_move or is_switchover):
         yield "moved"
-    elif starts > event.planned_starts + is_switchover + workload.is_replicated * event.copy_starts:
+    elif starts > allowed:
         yield "restarted"
     elif event.planned_starts and not starts:
         yield "no effect"

@@ -25,6 +25,7 @@ class Workload(NamedTuple):
     unit: str = ""  # which Debian enables and starts when it installs the package
     mountpoint: str = ""  # of a shared disk, whose label is the name of the service
     is_replicated: bool = False
+    upgrade_starts: int = 0  # how often the scripts of its package start it during an upgrade
     answer_s_max: float = ANSWER_S_MAX  # how long its client waits for an answer
 
 
@@ -117,6 +118,7 @@ WORKLOADS = (
         recipe=read_recipe("nginx").replace("/var/www", "/srv/www"),  # Apache has /var/www on the same nodes
         package="nginx",
         unit="nginx.service",
+        upgrade_starts=1,  # a new master process takes over the sockets
         mountpoint="/srv/www",
     ),
     Workload(
@@ -166,6 +168,7 @@ WORKLOADS = (
         recipe=read_recipe("mariadb"),
         package="mariadb-server",
         unit="mariadb.service",
+        upgrade_starts=1,  # they stop it before they open its data
         mountpoint="/var/lib/mysql",
     ),
     Workload(
