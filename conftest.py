@@ -11,11 +11,12 @@ from hypothesis.internal.conjecture import providers
 
 ID_CHARS_MAX = 200
 
-pytest_plugins = ["tests.runner.failures", "tests.runner.selection", "tests.runner.slow_results"]
+pytest_plugins = ["tests.runner.failures", "tests.runner.selection"]
 
-if os.environ.get("CI") != "true":  # hypothesis has a profile of its own for CI
-    settings.register_profile("standfast", deadline=None, max_examples=20)
-    settings.load_profile("standfast")
+settings.register_profile("standfast", settings.get_profile("default"), deadline=None, max_examples=20)
+settings.register_profile("seeded", settings.get_profile("ci"), derandomize=True)
+settings.register_profile("random", settings.get_profile("ci"), derandomize=False)  # for the nightly run
+settings.load_profile("seeded" if os.environ.get("CI") == "true" else "standfast")
 
 # Hypothesis mixes constants from all imported modules into its examples, so a seed's examples would depend on which
 # tests a worker ran before. It has no setting for that.

@@ -18,15 +18,10 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from hashlib import sha256
 from pathlib import Path
-
-import pytest
-from tests.runner.slow_results import RECORD, describe_commit, read_tier_results, write_result
-from tests.support.tiers import EXTENDED_TIERS
 
 from standfast.boot.image.apt import prepare_apt_state
 from standfast.errors import StandfastError
@@ -93,36 +88,14 @@ def main(argv: Sequence[str]) -> int:
         with _open_system(options.release, options.keep) as system:
             _clone_checkout(system)
             words, environment = (options.command, *options.arguments), _configure_downloads(system)
-            if tier := find_whole_tier(words):
-                status = _record_tier(f"{options.release}:{tier}", system, words, environment)
-            else:
-                status = _run_inside(system, words, environment)
-    except (FreshError, StandfastError, OSError, pytest.UsageError) as error:
+            status = _run_inside(system, words, environment)
+    except (FreshError, StandfastError, OSError) as error:
         _say(str(error))
         return 1
     except KeyboardInterrupt:
         return 128 + signal.SIGINT
     if status and not options.keep:
         _say("the system was removed; to inspect its files, repeat with: ./run fresh --keep DIRECTORY ...")
-    return status
-
-
-def find_whole_tier(words: Sequence[str]) -> str | None:
-    """Return the extended tier that a `./run` command runs, unless it has an argument that could select tests."""
-    command = re.sub(r" -n ?\d+", "", " ".join(words)).replace("--tier=", "--tier ")
-    return next((tier for tier in EXTENDED_TIERS if command == f"test --tier {tier}"), None)
-
-
-def _record_tier(subject: str, system: Path, words: Sequence[str], environment: Mapping[str, str]) -> int:
-    """Run a whole tier as CI does, so that a skipped test fails, and record the result in this checkout."""
-    read_tier_results(CHECKOUT)  # refuses a damaged record before any test runs
-    if status := _run_inside(system, ("setup", "--extended"), environment):
-        return status  # a failed download says nothing about the tests
-    commit, began = describe_commit(system / CLONE), time.monotonic()
-    status = _run_inside(system, words, {**environment, "CI": "true"})
-    if outcome := {0: "passed", 1: "failed"}.get(status):
-        write_result(CHECKOUT, subject, outcome, commit, time.monotonic() - began)
-        _say(f"recorded that {subject} has {outcome}; commit {RECORD}")
     return status
 
 

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from tests.fresh import FreshError, find_whole_tier, main, require_no_mounts, select_pip_settings
+from tests.fresh import FreshError, main, require_no_mounts, select_pip_settings
 
 
 def test_pip_settings_follow_their_precedence_and_name_no_local_index() -> None:
@@ -31,18 +31,3 @@ def test_unknown_command_is_refused_before_a_system_is_prepared(tmp_path: Path) 
     (tmp_path / "other").touch()  # a directory in which no system can be prepared
     with pytest.raises(SystemExit, match="2"):
         main(["--keep", str(tmp_path), "debian13", "tset"])
-
-
-@pytest.mark.parametrize(
-    ("command", "tier"),
-    [
-        ("test --tier system", "system"),
-        ("test -n 2 --tier=timing", "timing"),
-        ("test --tier system -k redis", None),
-        ("test --tier system tests/boot", None),
-        ("test --tier system --collect-only", None),
-        ("test --tier long", None),
-    ],
-)
-def test_only_a_whole_tier_is_recorded(command: str, tier: str | None) -> None:
-    assert find_whole_tier(command.split()) == tier

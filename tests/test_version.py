@@ -1,4 +1,4 @@
-"""Each commit's package is newer than the one before, however the checkout came to the machine."""
+"""A release has the version in version.py, and development builds sort between releases."""
 
 import shutil
 import subprocess
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from packaging.version import Version
-from version import RELEASE, RELEASED
+from version import VERSION
 
 from standfast.cli.version import render_version
 from standfast.release import release
@@ -25,7 +25,7 @@ def git(checkout: Path, *words: str) -> bytes:
 
 def version_of(checkout: Path) -> Version:
     """What hatchling asks for as it builds."""
-    words = (sys.executable, "-c", "from version import version; print(version())")
+    words = (sys.executable, "-Bc", "from version import version; print(version())")
     return Version(subprocess.run(words, cwd=checkout, check=True, capture_output=True, text=True).stdout)
 
 
@@ -37,7 +37,7 @@ def change(checkout: Path, text: str) -> None:
 def _checkout(tmp_path: Path) -> Path:
     checkout = tmp_path / "checkout"
     (checkout / "src").mkdir(parents=True)
-    for name in ("version.py", "pyproject.toml", ".gitattributes"):
+    for name in ("version.py", "pyproject.toml"):
         shutil.copy(ROOT / name, checkout)
     change(checkout, "first")
     git(checkout, "init", "--quiet")
@@ -46,37 +46,29 @@ def _checkout(tmp_path: Path) -> Path:
     return checkout
 
 
-def test_later_commit_is_newer_even_within_a_second(checkout: Path) -> None:
+def set_version(checkout: Path, version: str) -> None:
+    (checkout / "version.py").write_text((ROOT / "version.py").read_text().replace(VERSION, version))
+    git(checkout, "commit", "--quiet", "--all", "--allow-empty", "--message", version)
+
+
+def test_development_builds_sort_in_order_between_the_releases(checkout: Path) -> None:
+    set_version(checkout, "0.4.90")
     first = version_of(checkout)
     change(checkout, "second")
     git(checkout, "commit", "--quiet", "--all", "--message", "second")
-    assert version_of(checkout) > first > Version("0.1.0")  # which all packages were at first
+    assert Version("0.4.0") < first < version_of(checkout) < Version("0.5.0")
 
 
-def test_release_has_a_plain_version_and_the_next_commit_sorts_after_it(checkout, monkeypatch):
-    monkeypatch.setenv("GIT_COMMITTER_DATE", RELEASED.isoformat())
-    git(checkout, "commit", "--quiet", "--allow-empty", "--message", "release")
-    assert str(version_of(checkout)) == RELEASE
-    monkeypatch.setenv("GIT_COMMITTER_DATE", f"@{RELEASED.timestamp() + 1:.0f} +0000")
-    git(checkout, "commit", "--quiet", "--allow-empty", "--message", "next")
-    assert version_of(checkout) > Version(RELEASE) > Version("0.1.20261231.51437.2230")
+def test_release_keeps_its_version_when_its_commit_is_rewritten(checkout, monkeypatch):
+    set_version(checkout, "0.5.0")
+    monkeypatch.setenv("GIT_COMMITTER_DATE", "2040-01-01T00:00:00Z")
+    git(checkout, "commit", "--quiet", "--amend", "--no-edit")
+    assert str(version_of(checkout)) == "0.5.0"
 
 
-def test_archive_has_the_time_of_its_commit(checkout: Path, tmp_path: Path) -> None:
-    unpacked = tmp_path / "unpacked"
-    unpacked.mkdir()
-    subprocess.run(
-        ("tar", "--extract", "--directory", str(unpacked)), input=git(checkout, "archive", "HEAD"), check=True
-    )
-    assert version_of(unpacked).release[:5] == version_of(checkout).release[:5]
-
-
-def test_copy_without_history_has_the_time_of_its_last_change(checkout: Path) -> None:
+def test_copy_without_history_has_the_version_in_the_file(checkout: Path) -> None:
     shutil.rmtree(checkout / ".git")
-    before = version_of(checkout)
-    later = (checkout / "src/program.py").stat().st_mtime + 100
-    subprocess.run(("touch", "--date", f"@{later}", str(checkout / "src/program.py")), check=True)
-    assert version_of(checkout) > before
+    assert str(version_of(checkout)) == VERSION
 
 
 def test_command_tells_the_version() -> None:

@@ -1,18 +1,17 @@
-"""An entry of the platforms page is "supported" only if CI runs its tests, or they have a recorded pass.
+"""An entry of the platforms page is "supported" only if CI runs its tests, for every change or on a schedule.
 
 A setup also needs the three kinds of evidence that its row shows.
-The release check in tests/runner/slow_results.py verifies the commit and the age of each pass.
 """
 
 import ast
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from tests.manual.pages import ROOT, read_page
 from tests.manual.quoted_facts import PLATFORMS
-from tests.runner.slow_results import Result, read_results, read_tier_results
+from tests.runner.schedule import list_slow_files
 from tests.support.tiers import SLOW_TIERS, find_file_tiers
 
 
@@ -26,19 +25,22 @@ def has_tests_in_ci(path: Path) -> bool:
     return not any(re.match(rf"pytestmark = .*mark\.({'|'.join(SLOW_TIERS)})", one) for one in statements)
 
 
-def find_unproven_claims(tables: str, results: Mapping[str, Result]) -> Iterator[str]:
+def find_unproven_claims(tables: str) -> Iterator[str]:
     """Yield what is missing from the evidence of each supported row."""
+    slow_files, workflow = list_slow_files(ROOT), (ROOT / ".github/workflows/slow-tests.yml").read_text()
     for row in re.findall(r"(?im)^.*\| supported\b.*$", tables):
-        evidence = re.findall(r"<!-- (ci|slow|fresh): (.+?) -->", row)
+        evidence = re.findall(r"<!-- (ci|slow|job): (.+?) -->", row)
         if not evidence:
             yield f"no test is named in {row}"
         for kind, names in evidence:
             for name in names.split():
-                file = name if kind == "fresh" else f"tests/{name}"
+                file = f"tests/{name}"
                 if kind == "ci" and not has_tests_in_ci(ROOT / file):
                     yield f"CI does not run {file}"
-                if kind != "ci" and results.get(file, Result()).outcome != "passed":
-                    yield f"no pass is recorded for {file}"
+                if kind == "slow" and file not in slow_files:
+                    yield f"no schedule runs {file}"
+                if kind == "job" and f"\n  {name}:\n" not in workflow:
+                    yield f"there is no scheduled job {name}"
 
 
 def find_unearned_setups(table: str) -> Iterator[str]:
@@ -48,9 +50,9 @@ def find_unearned_setups(table: str) -> Iterator[str]:
             yield setup
 
 
-def test_every_supported_entry_has_passed():
+def test_every_supported_entry_is_tested():
     _, tables = read_page(PLATFORMS).split("\n## Setups\n")
-    assert list(find_unproven_claims(tables, read_results(ROOT) | read_tier_results(ROOT))) == []
+    assert list(find_unproven_claims(tables)) == []
     assert list(find_unearned_setups(tables.partition("\n## ")[0])) == []
 
 
@@ -70,12 +72,10 @@ def test_every_experimental_entry_has_a_reason():
         ("<!-- ci: test_missing.py -->", "CI does not run"),
         ("<!-- ci: machines/test_iscsi.py -->", "CI does not run"),
         ("<!-- ci: corosync/test_ansible.py -->", "CI does not run"),
-        ("<!-- slow: test_good.py test_bad.py -->", "no pass is recorded for tests/test_bad.py"),
-        ("<!-- fresh: debian13:system debian13:timing -->", "no pass is recorded for debian13:timing"),
+        ("<!-- slow: machines/test_iscsi.py test_missing.py -->", "no schedule runs tests/test_missing.py"),
+        ("<!-- job: debian13 debian11 -->", "there is no scheduled job debian11"),
     ],
 )
-def test_claim_without_a_pass_is_found(evidence, fault):
-    results = {"tests/test_good.py": Result("passed"), "tests/test_bad.py": Result("failed")}
-    results["debian13:system"] = Result("passed")
-    (found,) = find_unproven_claims(f"| Feature | supported {evidence} | |", results)
+def test_claim_without_a_test_is_found(evidence, fault):
+    (found,) = find_unproven_claims(f"| Feature | supported {evidence} | |")
     assert fault in found

@@ -12,8 +12,7 @@ from pathlib import Path
 import pytest
 from tests.runner.failures import Failure, count_skipped, format_repeat_command, read_failures
 from tests.runner.session import run_pytest
-from tests.runner.slow_results import RECORD, needs_whole_host, read_results
-from tests.support.tiers import EXTENDED_TIERS, SLOW_TIERS, TIERS
+from tests.support.tiers import EXTENDED_TIERS, TIERS
 
 CORES = min(len(os.sched_getaffinity(0)), 4)
 WORKERS = {
@@ -38,12 +37,12 @@ class Run:
         self.verdicts: list[str] = []
         self.is_stopped = False
 
-    def run_phase(self, name: str, tiers: Sequence[str], workers: int, files: Sequence[str] = ()) -> None:
+    def run_phase(self, name: str, tiers: Sequence[str], workers: int) -> None:
         """Run the tests of these tiers. In a whole tier of CI, repeat those that only timed out."""
         began = time.monotonic()
         options = [*(f"--tier={tier}" for tier in tiers), f"-n{workers}", "--dist=loadgroup"]
         options.append("--max-worker-restart=0")  # a new worker would repeat the test that crashed
-        status, failures = self._run_pytest(name, [*options, *self.arguments, *files])
+        status, failures = self._run_pytest(name, [*options, *self.arguments])
         tests = {one.test: [other for other in failures if other.test == one.test] for one in failures}
         timeouts = [test for test, found in tests.items() if all(one.is_timeout for one in found)]
         may_repeat = name in {"default", *EXTENDED_TIERS} and len(timeouts) <= REPEATS_MAX
@@ -65,29 +64,7 @@ class Run:
         self.statuses.append(status)
         outcome = "stopped early" if self.is_stopped else {0: "passed", 1: "failed", 5: "no tests"}[status]
         minutes, seconds = divmod(round(time.monotonic() - began), 60)
-        self.verdicts.append(f"{' '.join(files) or name}: {outcome} in {minutes}:{seconds:02}")
-
-    def run_stalest(self, minutes: float) -> None:
-        """Run the slow test files, stalest first, except those whose last duration exceeds the remaining time."""
-        root, ends_at = Path.cwd(), time.monotonic() + 60 * minutes
-        waiting = read_results(root)
-        while not self.is_stopped:
-            fitting = [file for file, last in waiting.items() if time.monotonic() + last.seconds < ends_at]
-            if not fitting:
-                break
-            files = fitting[:1]
-            if not needs_whole_host(root, files[0]):
-                files = [file for file in fitting if not needs_whole_host(root, file)][: WORKERS["long"]]
-            print(f"\nrun: {(ends_at - time.monotonic()) / 60:.1f} min left; next:", *files, flush=True)
-            self.run_phase(Path(files[0]).stem, SLOW_TIERS, len(files), files)
-            if not self.is_stopped:
-                waiting = {file: last for file, last in waiting.items() if file not in files}
-        self.verdicts += (
-            f"{file}: not run; it needs {last.seconds // 60 + 1} min, and last {last.outcome}"
-            for file, last in waiting.items()
-            if last.seconds >= 60 * minutes or last.outcome == "failed"
-        )
-        self.verdicts.append(f"slow test files left for another run: {len(waiting)}; commit {RECORD}")
+        self.verdicts.append(f"{name}: {outcome} in {minutes}:{seconds:02}")
 
     def _run_pytest(self, name: str, arguments: Sequence[str]) -> tuple[int, list[Failure]]:
         directory = self.directory / name
@@ -117,14 +94,11 @@ def parse_options(argv: Sequence[str]) -> tuple[argparse.Namespace, list[str]]:
     groups = {"--extended": EXTENDED_TIERS, "--long": ("long",), "--all": TIERS[:-1], "--machines": TIERS}
     for flag, tiers in groups.items():
         choice.add_argument(flag, dest="tiers", action="store_const", const=tiers)
-    choice.add_argument("--stalest", type=float, metavar="MINUTES")
     options, arguments = parser.parse_known_args(argv)
     options.has_paths = any(
         one[:1] != "-" and ("/" in one or one.endswith(".py") or one in {".", "src", "tests"})
         for one in arguments
     )
-    if options.stalest is not None and (options.has_paths or not options.stalest > 0):
-        parser.error("--stalest takes a positive number of minutes, and no paths")
     return options, [*options.forwarded, *arguments]
 
 
@@ -135,9 +109,7 @@ def main(argv: Sequence[str]) -> int:
     directory = options.build_directory / ("ci" if is_ci else "test")
     directory.mkdir(parents=True, exist_ok=True)
     run = Run(directory if is_ci else Path(tempfile.mkdtemp(prefix="", dir=directory)), arguments)
-    if options.stalest:
-        run.run_stalest(options.stalest)
-    elif options.has_paths:
+    if options.has_paths:
         run.run_phase("named", options.tiers or (), 0)
     else:
         for tier in options.tiers or ("default",):

@@ -1,4 +1,4 @@
-"""`./run test` and `./run quick` on a small project: tiers, failure reports, repetitions and slow results."""
+"""`./run test` and `./run quick` on a small project: tiers, failure reports and repetitions."""
 
 import os
 import re
@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 from tests.runner.quick import run_tests_until
-from tests.runner.slow_results import RECORD, read_results
 
 ROOT = Path(__file__).resolve().parents[2]
 PRELUDE = """
@@ -185,38 +184,6 @@ def test_wrong_result_is_never_repeated(project):
     status, output, ran = project.run("-n0")
     assert (status, ran) == (1, ["judge", "cleanup", "lasting", "flaky", "lasting", "flaky"])
     assert len(re.findall(r"(?m)^FAILED", output)) == 3
-
-
-def test_stalest_continues_with_the_failed_and_the_oldest_files(project):
-    for name in "abcde":
-        project.add(f"machines/test_{name}.py", f"def test_it(): note('{name}'); assert '{name}' != 'b'")
-    rows = (
-        "a.py passed 1 2002 1",
-        "b.py passed 1 2001 1",
-        "c.py failed 1 2003 1",
-        "e.py passed 1 2000 900",
-        "c.py passed 1 2002 1",
-    )
-    (project.root / RECORD).write_text("".join(f"tests/machines/test_{row}\r\n" for row in rows))
-    commit = project.commit()
-    status, output, ran = project.run("--stalest", "10", "-n0")
-    assert (status, ran, "test_e.py: not run" in output) == (1, [*"cdba"], True)
-    results = [(file[-4], one.outcome, one.commit) for file, one in read_results(project.root).items()]
-    assert results[:2] == [("b", "failed", commit), ("e", "passed", "1")]
-    assert {one[1:] for one in results[2:]} == {("passed", commit)}
-
-
-def test_only_a_whole_file_is_recorded_as_passed(project):
-    project.add("test_a.py", "@tier.long\n@tier.parametrize('n', ['one', 'two'])\ndef test_it(n): pass")
-    project.run("--long", "-n0", "-k", "one")
-    assert read_results(project.root)["tests/test_a.py"].outcome == "never"
-    project.run("--long", "-n1")
-    assert read_results(project.root)["tests/test_a.py"].outcome == "passed"
-
-
-def test_damaged_record_is_refused(project):
-    (project.root / RECORD).write_text("<<<<<<< HEAD\n")
-    assert project.run("--stalest", "1")[:2] == (1, f"run: {RECORD}:1: not a valid result; delete the line\n")
 
 
 def test_quick_fails_if_one_test_fails_and_another_outlasts_its_time(project):
