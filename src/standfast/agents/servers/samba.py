@@ -1,5 +1,6 @@
 """The samba resource: the file server smbd and, where it is installed, nmbd. Source: smbd(8)."""
 
+import re
 import resource
 import shlex
 import shutil
@@ -33,6 +34,7 @@ USUAL = "/etc/samba/smb.conf"
 UNITS = ("smbd.service", "smb.service")  # Debian's, Red Hat's
 LOGS = "/var/log/samba"
 
+_SYNC_SETTING = re.compile(rb"(?im)^[ \t]*sync[ \t]*always[ \t]*=")
 # SMB2 NEGOTIATE ([MS-SMB2], 2.2.3). A connection alone would succeed even if the server hangs.
 _NEGOTIATE = bytes.fromhex(
     f"0000006c fe534d42 4000 {'00' * 8} 0100 {'00' * 48} 2400 0400 0100 {'00' * 30} 0202 1002 0003 0203"
@@ -50,6 +52,8 @@ def _build_command(env: Mapping[str, str], program: str) -> Command:
     addresses = get_service_addresses(env)
     directory = create_config_directory(env, "samba")
     own = {"pid directory": str(directory)}
+    if not _SYNC_SETTING.search(Path(config).read_bytes()):  # an option would override the file
+        own["sync always"] = "yes"  # few clients ask for a flush, so a failover would lose their files
     if addresses:
         own |= {"interfaces": " ".join(addresses), "bind interfaces only": "yes"}
     create_run_directory("/run/samba", "root")

@@ -63,7 +63,6 @@ class MachineFacts(Struct, frozen=True, kw_only=True):
     names: tuple[ResolvedNodeName, ...] = ()
     mtu_problems: tuple[MtuProblem, ...] = ()
     autostart_conflicts: tuple[AutostartConflict, ...] = ()
-    samba: tuple[tuple[str, str], ...] = ()  # why the user database would not fail over, and the remedy
     drbd: tuple[Finding, ...] = ()
     iscsi: tuple[Finding, ...] = ()
     mount_points: tuple[str, ...] = ()  # that are not there yet
@@ -80,7 +79,6 @@ def check_machine_facts(seen: MachineFacts) -> Iterator[Finding]:
     """Yield a finding for each problem and for each subject that passes."""
     for check in (_check_name_resolution, _check_path_mtu, _check_autostart_conflicts):
         yield from check(seen)
-    yield from (Finding(Grade.WARNING, "samba", what, remedy) for what, remedy in seen.samba)
     yield from (*seen.drbd, *seen.iscsi)
     for check in (
         _report_missing_mount_points,

@@ -26,7 +26,6 @@ from standfast.cli.doctor.machine_checks import (
     ResolvedNodeName,
     SecretFile,
 )
-from standfast.cli.doctor.samba_users import find_samba_problems
 from standfast.conf.host_names import list_link_names
 from standfast.conf.messaging_build import list_fence_device_elements
 from standfast.conf.model import Cluster
@@ -81,7 +80,6 @@ def gather_machine_facts(
             starter for element in resources for starter in find_autostart_conflicts(element)
         ),
         mtu_problems=() if own is None else _probe_path_mtu(path, own.nodeid),
-        samba=tuple(find_samba_problems(resources)),
         drbd=tuple(check_drbd(resources, nodes, build_search_path(environ))),
         iscsi=tuple(check_iscsi(document.root, own.name if own else "", build_search_path(environ))),
         mount_points=tuple(
