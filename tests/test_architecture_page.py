@@ -15,7 +15,7 @@ def functions(path: Path) -> set[str]:
     return {node.name for node in nodes if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)}
 
 
-def test_every_folder_of_the_source_has_its_line() -> None:
+def test_every_directory_of_the_source_has_its_line() -> None:
     table = PAGE.partition("| Package |")[2].partition("\n\n")[0]
     packages = {path.parent.relative_to(SOURCE).as_posix() for path in SOURCE.glob("*/**/__init__.py")}
     assert sorted(re.findall(r"^\| `(.+?)` \|", table, re.MULTILINE)) == sorted(packages)

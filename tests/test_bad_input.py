@@ -132,7 +132,7 @@ def test_file_is_refused_by_every_command(what: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("what", LEFT_OUT)
-def test_what_makes_no_sense_is_told_and_the_rest_is_used(what: str, tmp_path: Path) -> None:
+def test_invalid_part_is_reported_and_the_rest_is_used(what: str, tmp_path: Path) -> None:
     case = LEFT_OUT[what]
     file = written(tmp_path, case.rm)
     for status, text in (checked(file), validated(file)):

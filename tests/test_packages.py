@@ -27,7 +27,7 @@ def test_pure_packages_call_no_builtin_that_does_io() -> None:
     assert [call for path in modules for call in impure_calls(path)] == []
 
 
-def test_every_folder_with_modules_is_a_package_but_for_tests() -> None:
+def test_every_directory_with_modules_is_a_package_but_for_tests() -> None:
     folders = {path.parent for path in SOURCE.rglob("*.py")}
     named_tests = {folder for folder in folders if "tests" in folder.relative_to(SOURCE).parts}
     assert (

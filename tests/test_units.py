@@ -75,7 +75,7 @@ def test_systemd_finds_nothing_wrong_with_the_unit_of_a_word(tmp_path: Path, wor
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 
 
-def test_agent_that_cannot_have_its_port_stays_off_and_what_it_began_goes_on() -> None:
+def test_agent_that_cannot_have_its_port_stays_off_and_what_it_began_continues() -> None:
     service = settings("Service", AGENT)
     assert service["RestartPreventExitStatus"].split() == ["2", str(REFUSED)]
     assert service["KillMode"] == "process"

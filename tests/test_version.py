@@ -71,7 +71,7 @@ def test_copy_without_history_has_the_version_in_the_file(checkout: Path) -> Non
     assert str(version_of(checkout)) == VERSION
 
 
-def test_command_tells_the_version() -> None:
+def test_command_prints_the_version() -> None:
     assert Version(render_version("standfast").split()[1]) > Version("0.1.0")
 
 

@@ -38,7 +38,7 @@ def state(core):
     return [core.read(f"/etc/cluster/{name}") for name in ("boot.toml", "cluster.conf")]
 
 
-def test_a_port_of_others_is_told_and_the_rest_is_done_later() -> None:
+def test_a_port_of_others_is_reported_and_the_rest_is_done_later() -> None:
     with boot_server() as core:
         taken = f"exec 3> >({sys.executable} -c '{SERVE}' 10.1.4.1 80 >/srv/up)"
         said = core.run(
@@ -95,7 +95,7 @@ def test_settings_that_windows_has_saved_can_be_changed(core) -> None:
     assert " web" in core.must("node", "list")
 
 
-def test_a_folder_elsewhere_is_no_overlay_and_is_told_before_a_node_boots(core) -> None:
+def test_a_directory_elsewhere_is_no_overlay_and_is_reported_before_a_node_boots(core) -> None:
     link = core.path("/etc/cluster/overlay/all/opt")
     link.parent.mkdir()
     link.symlink_to("/opt")
@@ -105,7 +105,7 @@ def test_a_folder_elsewhere_is_no_overlay_and_is_told_before_a_node_boots(core) 
         link.unlink()
 
 
-def test_a_file_does_not_take_the_place_of_a_folder(core) -> None:
+def test_a_file_does_not_take_the_place_of_a_directory(core) -> None:
     file = core.path("/etc/cluster/overlay/node/vapp1/etc")
     file.parent.mkdir(parents=True)
     file.write_text("x")

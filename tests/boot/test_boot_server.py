@@ -151,7 +151,7 @@ def test_one_machine_is_shown(core) -> None:
     assert "the next one that boots with its MAC address" in shown
 
 
-def test_a_machine_that_asked_and_is_not_listed_is_told(core) -> None:
+def test_a_machine_that_asked_and_is_not_listed_is_reported(core) -> None:
     assert ask(core, "00:0c:29:10:52:77", 0) == {}
     assert "standfast boot node add NAME --mac 00:0c:29:10:52:77" in core.must("status")
 

@@ -43,7 +43,7 @@ def test_programs_run_as_units_and_come_back_with_the_machine(server: BootedMach
     eventually(lambda: states(server) == running, what="all programs run")
 
 
-def test_only_what_has_new_settings_begins_anew(server: BootedMachine) -> None:
+def test_only_what_has_new_settings_restarts(server: BootedMachine) -> None:
     before = {unit: server.unit(unit, "MainPID") for unit in UNITS}
     server.must(PROGRAM, "boot", "node", "add", "vapp7", "--mac", "00:0c:29:10:52:da")
     after = {unit: server.unit(unit, "MainPID") for unit in UNITS}

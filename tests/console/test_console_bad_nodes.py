@@ -85,9 +85,7 @@ def test_node_that_reports_without_end_delays_no_page(
     assert fastest_s(admin, "/api/clusters") < PAGE_S_MAX
 
 
-def test_more_than_any_cluster_has_is_not_believed(
-    admin: Browser, nodes: StandIns, pair: list[StandIn]
-) -> None:
+def test_implausibly_large_report_is_rejected(admin: Browser, nodes: StandIns, pair: list[StandIn]) -> None:
     status = status_of("votus" * 100, ("vapp1", "vapp2"), "vapp2")
     nodes.tell(pair[1], report_of("vapp2", replace(status, view_id=99)))
     assert "implausible report with names of 500 characters" in problem(admin, "implausible report with")

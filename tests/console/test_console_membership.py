@@ -138,7 +138,7 @@ def test_node_joins_and_leaves(admin: Browser, nodes: StandIns) -> None:
     assert ('name="d3"' in update.stdin, "two_node" in update.stdin) == (False, False)
 
 
-def test_work_goes_on_after_a_restart_of_the_console(tmp_path: Path) -> None:
+def test_work_continues_after_a_restart_of_the_console(tmp_path: Path) -> None:
     data = tmp_path / "data"
     with running_console(data) as lines:
         admin = signed_in(data, lines)

@@ -109,7 +109,9 @@ def test_plan_warns_of_a_program_that_the_nodes_lack(admin: Browser) -> None:
     assert [line for line in plan["warnings"] if "/nowhere/daemon" in line and "vapp1" in line]
 
 
-def test_service_is_moved_by_the_cluster_and_the_ledger_knows_who_asked(admin: Browser, cluster: Rig) -> None:
+def test_service_is_moved_by_the_cluster_and_the_event_log_knows_who_asked(
+    admin: Browser, cluster: Rig
+) -> None:
     target = cluster.other(cluster.owner("web")).name
     task = admin.call("/api/clusters/rig/run", arguments=["standfast", "service", "move", "web", target]).json
     ended(admin, task["id"])

@@ -190,7 +190,7 @@ def test_servers_are_reloaded_as_their_administrators_do_it_and_run_on(shop: Sho
     assert main_processes(shop) == before
 
 
-def test_suspended_servers_are_noticed_and_end_in_order_and_start_anew(shop: Shop) -> None:
+def test_suspended_servers_are_noticed_and_end_in_order_and_restart(shop: Shop) -> None:
     with all_write(shop):
         known, killed = len(outages(shop)), shop.first.journal().count("stop.warning")
         old = [pid for server in SERVERS for pid in processes(shop.first, server)]
@@ -209,7 +209,7 @@ def test_suspended_servers_are_noticed_and_end_in_order_and_start_anew(shop: Sho
     assert shop.first.journal().count("stop.warning") == killed
 
 
-def test_servers_stay_beside_their_full_disks_and_go_on_when_there_is_room(shop: Shop) -> None:
+def test_servers_stay_beside_their_full_disks_and_continue_when_there_is_room(shop: Shop) -> None:
     disks = {
         word: re.findall(r'<fs .*?mountpoint="(.*?)"', found["service"])[0]
         for word, found in shop.found.items()

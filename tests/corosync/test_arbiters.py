@@ -117,7 +117,7 @@ def test_who_expects_other_votes_beside_a_device_is_told_what_corosync_expects()
 
 
 @pytest.mark.long
-def test_the_half_with_the_lowest_node_goes_on_and_the_other_does_not() -> None:
+def test_the_half_with_the_lowest_node_continues_and_the_other_does_not() -> None:
     with rig_by_hand(4) as rig:
         nodes = rig.start(arranged(rig, 4, '<cman auto_tie_breaker="1"/>'), 4)
         wait_owner(nodes[0], {node.name for node in nodes})
@@ -128,7 +128,7 @@ def test_the_half_with_the_lowest_node_goes_on_and_the_other_does_not() -> None:
 
 
 @pytest.mark.long
-def test_with_last_man_standing_the_cluster_shrinks_to_two_and_goes_on() -> None:
+def test_with_last_man_standing_the_cluster_shrinks_to_two_and_continues() -> None:
     with rig_by_hand(4) as rig:
         nodes = rig.start(arranged(rig, 4, '<cman last_man_standing="1" wait_for_all="1"/>'), 4)
         for left in (3, 2):

@@ -141,7 +141,7 @@ def test_threads_of_corosync_have_small_stacks(node: BootedMachine) -> None:
     assert 8 not in sizes_mib
 
 
-def test_node_whose_corosync_is_killed_begins_anew(node: BootedMachine) -> None:
+def test_node_whose_corosync_is_killed_restarts(node: BootedMachine) -> None:
     process = front(node)
     node.must("kill", "-9", node.unit("corosync", "MainPID"))
     eventually(lambda: has_site(node) and front(node) not in ("", process), what="the service runs anew")

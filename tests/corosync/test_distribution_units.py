@@ -151,7 +151,7 @@ def test_unit_that_is_killed_is_a_warning(node: BootedMachine, more: str, wait: 
     assert (stopped.returncode, stopped.stdout.startswith(warning)) == (0, True), stopped.stdout
 
 
-def test_unit_that_may_not_be_killed_goes_on_and_its_stop_has_failed(node: BootedMachine) -> None:
+def test_unit_that_may_not_be_killed_continues_and_its_stop_has_failed(node: BootedMachine) -> None:
     slow_unit(node, 1000)
     assert agent(node, "systemd", "stop", unit="crane", shutdown_wait="1", kill="no").returncode == 150
     assert (node.unit("crane", "ActiveState"), node.unit("crane", "TimeoutStopUSec")) == (

@@ -76,7 +76,7 @@ def test_unit_takes_over_from_a_daemon_that_was_started_without_it(
     assert daemons(node) == [node.unit("standfastd", "MainPID")]
 
 
-def test_daemon_that_begins_anew_is_handed_to_its_unit(machines: tuple[BootedMachine, BootedMachine]) -> None:
+def test_daemon_that_restarts_is_handed_to_its_unit(machines: tuple[BootedMachine, BootedMachine]) -> None:
     _, node = machines
     worker = start_without_unit(node)
     assert "services here: 1" in node.must("standfast", "node", "restart-daemon")

@@ -7,7 +7,7 @@ from tests.support.waiting import eventually
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
 
-def test_cluster_of_three_goes_on_with_two_and_with_one_after_leave_remove() -> None:
+def test_cluster_of_three_continues_with_two_and_with_one_after_leave_remove() -> None:
     with rig_by_hand(3) as rig:
         one, two, three = rig.start(rig.conf(3), 3)
         for leaver, left in ((three, 2), (two, 1)):

@@ -226,7 +226,7 @@ def ask(last_night: Night) -> Ask:
     return told
 
 
-def test_every_node_tells_each_interruption_as_long_as_the_client_had_it(last_night: Night) -> None:
+def test_every_node_reports_each_interruption_as_long_as_the_client_had_it(last_night: Night) -> None:
     check_report(last_night.rig, last_night.since_ms, at_least=3)
 
 

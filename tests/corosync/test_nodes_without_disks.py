@@ -97,7 +97,7 @@ def test_three_that_are_switched_on_again_have_the_newest_file_that_one_has(firs
 
 
 @pytest.mark.long
-def test_two_of_three_with_an_old_file_go_on_and_take_the_newer_one_of_the_third() -> None:
+def test_two_of_three_with_an_old_file_continue_and_take_the_newer_one_of_the_third() -> None:
     with diskless_rig(3) as (rig, server):
         newest = server.copies["vapp3"] = update(rig)
         cut_power(rig, server)
@@ -110,7 +110,7 @@ def test_two_of_three_with_an_old_file_go_on_and_take_the_newer_one_of_the_third
 
 
 @pytest.mark.long
-def test_one_of_two_with_an_old_file_goes_on_and_takes_the_newer_one_of_the_other() -> None:
+def test_one_of_two_with_an_old_file_continues_and_takes_the_newer_one_of_the_other() -> None:
     with diskless_rig(2) as (rig, server):
         newest = server.copies["vapp2"] = update(rig)
         cut_power(rig, server)
@@ -121,7 +121,7 @@ def test_one_of_two_with_an_old_file_goes_on_and_takes_the_newer_one_of_the_othe
         assert rig.events("vapp1").count(("fence.done", "vapp2")) == 1
 
 
-def test_node_that_is_fenced_comes_back_with_an_old_file_and_gets_the_one_in_force() -> None:
+def test_node_that_is_fenced_comes_back_with_an_old_file_and_gets_the_active_one() -> None:
     with diskless_rig(3) as (rig, _):
         newest = update(rig)
         victim = rig.owner()
@@ -131,7 +131,7 @@ def test_node_that_is_fenced_comes_back_with_an_old_file_and_gets_the_one_in_for
 
 
 @pytest.mark.long
-def test_newer_file_that_corosync_cannot_take_while_it_runs_is_kept_and_told() -> None:
+def test_newer_file_that_corosync_cannot_take_while_it_runs_is_kept_and_reported() -> None:
     with diskless_rig(2) as (rig, server):
         old = server.copies["vapp1"]
         server.copies["vapp2"] = old.replace('version="1"', 'version="2"').replace(

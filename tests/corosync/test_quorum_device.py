@@ -42,7 +42,7 @@ corosync-qnetd-tool -l -v
     [(2, DEVICE, "Fifty-Fifty split"), (3, LMS, "LMS")],
     ids=["ffsplit", "lms"],
 )
-def test_node_alone_goes_on_with_the_votes_of_the_device(
+def test_node_alone_continues_with_the_votes_of_the_device(
     tmp_path: Path, nodes: int, messaging: Messaging, algorithm: str
 ) -> None:
     if reason := reason_against("corosync", "corosync-qdevice", "corosync-qnetd"):

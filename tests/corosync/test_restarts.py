@@ -10,7 +10,7 @@ from tests.support.waiting import eventually
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
 
-def test_services_go_on_while_every_daemon_begins_anew() -> None:
+def test_services_continue_while_every_daemon_restarts() -> None:
     with short_folder() as folder, machines(folder, 2) as two:
         add_service(two)
         start_all(two)
@@ -32,7 +32,7 @@ def test_services_go_on_while_every_daemon_begins_anew() -> None:
 
 
 @pytest.mark.long
-def test_one_of_the_last_two_daemons_begins_anew_and_the_other_keeps_quorum_and_service() -> None:
+def test_one_of_the_last_two_daemons_restarts_and_the_other_keeps_quorum_and_service() -> None:
     with short_folder() as folder, machines(folder, 3) as three:
         add_service(three)
         start_all(three)

@@ -82,7 +82,7 @@ def test_service_whose_stop_hangs_fails_and_is_started_nowhere() -> None:
 
 
 @pytest.mark.parametrize("whose", ["owner", "bystander"])
-def test_update_that_a_full_disk_cannot_take_names_the_node_and_the_service_goes_on(
+def test_update_that_a_full_disk_cannot_take_names_the_node_and_the_service_continues(
     trio: Rig, whose: str
 ) -> None:
     owner = trio.owner()
@@ -111,7 +111,7 @@ def update(rig: Rig, on: str) -> CompletedProcess[str]:
     return rig.node(on).run(["ccs_tool", "update", "/run/new.conf"], timeout_s=60)
 
 
-def test_service_goes_on_where_the_disk_is_full(pair: Rig) -> None:
+def test_service_continues_where_the_disk_is_full(pair: Rig) -> None:
     owner = pair.owner()
     (other,) = pair.others(owner)
     server, since_ms = pair.web_server(owner), now_ms()

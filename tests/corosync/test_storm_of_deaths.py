@@ -59,7 +59,7 @@ def test_node_that_freezes_for_less_than_the_token_keeps_the_service() -> None:
 
 
 @pytest.mark.long
-def test_node_that_thaws_before_it_could_be_fenced_goes_on_with_its_service(pair: Rig) -> None:
+def test_node_that_thaws_before_it_could_be_fenced_continues_with_its_service(pair: Rig) -> None:
     owner = pair.owner()
     (other,) = pair.others(owner)
     power = pair.lab.place.power_socket

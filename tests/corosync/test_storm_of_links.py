@@ -173,7 +173,7 @@ def links_told(rig: Rig) -> list[str]:
 
 
 @pytest.mark.long
-def test_one_of_two_links_breaks_and_that_is_told_and_nobody_is_missed() -> None:
+def test_one_of_two_links_breaks_and_that_is_reported_and_nobody_is_missed() -> None:
     with storm_rig(2, altnames=True, start=False, totem=QUICK_PINGS) as rig:
         start_with_second_link(rig)
         owner = rig.audit()

@@ -112,7 +112,9 @@ def test_fenced_node_that_boots_alone_and_gets_its_cable_back_leaves_the_owner_i
 
 
 @pytest.mark.long
-def test_address_that_is_taken_away_comes_back_without_a_regular_check_and_a_wrong_netmask_is_told() -> None:
+def test_address_that_is_taken_away_comes_back_without_a_regular_check_and_a_wrong_netmask_is_reported() -> (
+    None
+):
     unchecked = f'<ip address="{ADDRESS}"><action name="status" depth="*" interval="1h"/></ip>'
     web = '<script name="http" file="/etc/init.d/httpd"/>'
     narrow = '<service name="narrow"><ip address="10.1.4.151/25"/></service>'

@@ -190,7 +190,7 @@ def test_node_of_another_cluster_with_the_same_name_is_refused_and_fences_nobody
     assert (stranger.runs(), times_fenced(pair[0])) == ([], 0)
 
 
-def test_only_who_has_the_key_is_told_the_list_of_nodes(three: tuple[Machine, ...]) -> None:
+def test_node_list_is_sent_only_to_a_holder_of_the_key(three: tuple[Machine, ...]) -> None:
     first, _, third = three
     first.must("standfast", "node", "start", "--no-wait")
     third.must("standfast", "node", "start", "--no-wait")

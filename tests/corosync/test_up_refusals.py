@@ -213,7 +213,7 @@ def test_second_start_at_the_same_time(node: Machine) -> None:
     assert "this node is already being started or stopped by standfast node start, process 7" in result.stderr
 
 
-def test_words_that_are_no_options(node: Machine) -> None:
+def test_invalid_arguments_print_the_usage(node: Machine) -> None:
     for arguments in (
         ("node", "start", "--wait-quorum", "soon"),
         ("node", "start", "--now"),

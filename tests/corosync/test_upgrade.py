@@ -67,7 +67,7 @@ def timers(machines: tuple[BootedMachine, BootedMachine]) -> list[str]:
     ]
 
 
-def test_service_goes_on_while_its_cluster_is_upgraded(
+def test_service_continues_while_its_cluster_is_upgraded(
     machines: tuple[BootedMachine, BootedMachine],
 ) -> None:
     def starts() -> int:

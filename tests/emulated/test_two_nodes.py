@@ -53,7 +53,7 @@ def site(kernel: Kernel) -> Iterator[BootSite]:
         yield site
 
 
-def test_service_of_a_node_that_stands_still_goes_on_when_the_other_has_fenced_it(site: BootSite) -> None:
+def test_service_of_a_node_that_stalls_continues_when_the_other_has_fenced_it(site: BootSite) -> None:
     since = time.time()
     for name in site.nodes:
         site.lab.switch_on(name)

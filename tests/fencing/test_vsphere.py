@@ -99,13 +99,13 @@ def test_another_nodes_machine_is_not_switched(tmp_path: Path, esxi: Device) -> 
     ],
     ids=["machine", "password", "fingerprint", "certificate"],
 )
-def test_what_is_wrong_is_said_and_nothing_counts_as_fenced(
+def test_what_is_wrong_is_reported_and_nothing_counts_as_fenced(
     tmp_path: Path, esxi: Device, own: str, more: str, words: str
 ) -> None:
     done = fenced(tmp_path, esxi, own, more)
     assert (done.ok, words in done.text) == (False, True), done
 
 
-def test_refused_login_is_said_without_the_password(tmp_path: Path, esxi: Device) -> None:
+def test_refused_login_is_reported_without_the_password(tmp_path: Path, esxi: Device) -> None:
     done = fenced(tmp_path, esxi, 'vmname="vapp2"', password="wrong-one")
     assert (done.ok, "InvalidLogin" in done.text, "wrong-one" in repr(done)) == (False, True, False), done

@@ -46,7 +46,7 @@ def test_user_without_ids_of_his_own_is_told_what_to_ask_for(home: Path) -> None
     assert "have root run: usermod --add-subuids" in done.stderr
 
 
-def test_whole_story_is_told_and_only_the_cache_stays(home: Path) -> None:
+def test_whole_story_is_reported_and_only_the_cache_stays(home: Path) -> None:
     done = demo_as_nobody(home, "nobody:500000:65536\n")
     assert done.returncode == 0, done.stdout + done.stderr
     assert "vapp3 is in the cluster" in done.stdout

@@ -51,21 +51,21 @@ def version_on(site: BootSite, name: str) -> str:
     return version_of(site.nodes[name].run(("cat", CONF), timeout_s=WAIT_S).stdout)
 
 
-def test_node_that_stands_still_is_fenced_and_comes_back(three: BootSite) -> None:
+def test_node_that_stalls_is_fenced_and_comes_back(three: BootSite) -> None:
     owner, since = three.wait_for_service_response(*three.nodes), time.time()
     three.lab.freeze(owner)
     assert three.wait_for_service_response(*others(three, owner)) != owner
     await_all(three, owner, since=since)
 
 
-def test_node_whose_cable_is_pulled_is_fenced_and_the_two_others_go_on(three: BootSite) -> None:
+def test_node_whose_cable_is_pulled_is_fenced_and_the_two_others_continue(three: BootSite) -> None:
     owner, since = three.wait_for_service_response(*three.nodes), time.time()
     three.lab.disconnect_network(owner)
     three.wait_for_service_response(*others(three, owner))
     await_all(three, owner, since=since)  # an emulator that is switched on has its cable again
 
 
-def test_nodes_go_on_and_fence_while_the_boot_server_is_stopped(three: BootSite) -> None:
+def test_nodes_continue_and_fence_while_the_boot_server_is_stopped(three: BootSite) -> None:
     owner, since = three.wait_for_service_response(*three.nodes), time.time()
     three.run_quietly("sh", "-c", END_BOOT_SERVER)
     three.lab.freeze(owner)
@@ -88,7 +88,7 @@ def test_all_machines_lose_their_power_and_come_back_with_the_newest_configurati
         assert [version_on(three, name) for name in three.nodes] == [version] * 3
 
 
-def test_nodes_that_boot_with_an_older_configuration_get_the_one_in_force(three: BootSite) -> None:
+def test_nodes_that_boot_with_an_older_configuration_get_the_active_one(three: BootSite) -> None:
     for _ in range(COLD_STARTS):
         three.run_quietly("sh", "-c", f'kill -STOP "$(cut -d " " -f 1 {PATHS.run_dir}/standfast-boot.pid)"')
         version = set_version(three, "vapp1")
@@ -113,7 +113,7 @@ def test_member_is_not_switched_off_by_mistake(three: BootSite) -> None:
     assert three.lab.is_on("vapp2")
 
 
-def test_edit_on_the_boot_server_comes_in_force_and_nodes_know_a_new_one_by_themselves(
+def test_edit_on_the_boot_server_becomes_active_and_nodes_know_a_new_one_by_themselves(
     three: BootSite,
 ) -> None:
     three.wait(
@@ -136,7 +136,7 @@ def test_own_files_are_brought_to_a_node_that_runs(three: BootSite) -> None:
     assert three.nodes["vapp3"].run(("cat", "/etc/motd"), timeout_s=WAIT_S).stdout == "this is vapp3\n"
 
 
-def test_rollout_brings_a_new_image_to_all_nodes_and_the_service_goes_on(three: BootSite) -> None:
+def test_rollout_brings_a_new_image_to_all_nodes_and_the_service_continues(three: BootSite) -> None:
     image = three.build_image()
     three.run_and_show("standfast", "boot", "image", "use", str(image))
     three.narrator.run_on_terminal(

@@ -37,7 +37,7 @@ def site() -> Iterator[BootSite]:
         yield site
 
 
-def test_machine_whose_daemon_stands_still_is_reset_by_its_watchdog(site: BootSite) -> None:
+def test_machine_whose_daemon_stalls_is_reset_by_its_watchdog(site: BootSite) -> None:
     """Nobody else is on, who could fence it."""
     site.power_on_and_await_join("vapp1")
     since = time.time()

@@ -100,7 +100,7 @@ def test_mail_arrives_encrypted_after_a_login(server: MailServer, protection: st
 
 
 @pytest.mark.parametrize("password", ["mistyped", "vertäppt"])
-def test_wrong_password_is_said_and_not_shown(server: MailServer, password: str) -> None:
+def test_wrong_password_is_reported_and_not_shown(server: MailServer, password: str) -> None:
     status, said = server.try_it("starttls", password=password)
     assert (status, server.mails, password in said) == (1, [], False)
     assert 'authentication failed for user "jo"' in said

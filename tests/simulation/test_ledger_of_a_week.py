@@ -56,7 +56,7 @@ def is_told(real: OutageSpan, told: Interruption) -> bool:
 
 
 @pytest.mark.parametrize("seed", range(1, 7))
-def test_week_is_told_as_it_was(seed: int) -> None:
+def test_week_is_reported_accurately(seed: int) -> None:
     world = World(week(seed))
     world.ledgers.is_kept = True
     assert run_world(world).violations == ()

@@ -66,7 +66,7 @@ def test_report_is_accurate_for_services_that_require_only_quorum(seed: int) -> 
     assert judged(world).because == ""
 
 
-def test_every_interruption_is_told_with_its_length_and_none_that_was_none(worlds: list[World]) -> None:
+def test_every_interruption_is_reported_with_its_length_and_none_that_was_none(worlds: list[World]) -> None:
     wrong = [(world.scenario, because) for world in worlds if (because := judged(world).because)]
 
     assert wrong == []

@@ -28,7 +28,7 @@ def reels(request: pytest.FixtureRequest) -> tuple[Reel, ...]:
     return tape.list_recordings()
 
 
-def test_daemon_goes_on_from_any_beginning_as_if_nothing_had_been(reels: tuple[Reel, ...]) -> None:
+def test_daemon_continues_from_any_beginning_as_if_nothing_had_been(reels: tuple[Reel, ...]) -> None:
     compared = 0
     for reel in reels:
         twin = None

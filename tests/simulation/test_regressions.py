@@ -29,7 +29,7 @@ def test_every_breakage_has_its_schedule_and_the_other_way_round() -> None:
 
 
 @pytest.mark.parametrize("breakage", SHOWN, ids=named)
-def test_core_passes_the_schedule_and_its_ledger_tells_each_interruption(breakage: Breakage) -> None:
+def test_core_passes_the_schedule_and_its_event_log_reports_each_interruption(breakage: Breakage) -> None:
     world = World(regression_of(breakage).scenario)
     world.ledgers.is_kept = True
     assert run_world(world).violations == ()

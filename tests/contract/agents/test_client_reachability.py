@@ -48,7 +48,7 @@ def test_machine_without_a_link_sees_that_at_once(link: Cable, server: ForkServe
     assert look(server) == Surroundings(has_link=False, router=ROUTER)
 
 
-def test_silent_router_is_told_from_none(link: Cable, server: ForkServer) -> None:
+def test_silent_router_is_distinguished_from_none(link: Cable, server: ForkServer) -> None:
     link.peer.ip("address", "flush", "dev", "eth0")
     assert look(server) == Surroundings(router=ROUTER, other_answers=False)
     link.node.ip("route", "delete", "default")

@@ -66,7 +66,7 @@ def kill(bench: Bench, *, watcher: bool = False) -> None:
     assert eventually(lambda: read_start_time(pid) is None)
 
 
-def test_container_is_made_anew_checked_and_removed(bench: Bench) -> None:
+def test_container_is_recreated_checked_and_removed(bench: Bench) -> None:
     given = web(bench, monitor_cmd="/bin/test -d /srv")
     assert bench.agent("podman", "status", **given) == (7, "podman:web: container web is not running\n")
     assert bench.agent("podman", "stop", **given) == (0, "")

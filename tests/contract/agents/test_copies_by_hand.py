@@ -152,7 +152,9 @@ def test_copy_is_ended_where_the_stop_fails_and_the_status_says_that_nothing_run
     assert (crane.agent("stop")[0], crane.has_saved(copy), crane.agent("status")[0]) == (1, True, 7)
 
 
-def test_program_on_the_same_data_with_another_command_line_goes_on_and_fails_the_stop(crane: Crane) -> None:
+def test_program_on_the_same_data_with_another_command_line_continues_and_fails_the_stop(
+    crane: Crane,
+) -> None:
     crane.start()
     other = crane.by_hand(f"{crane.program} --repair")
     status, text = crane.agent("stop", wait_s=3)
@@ -197,7 +199,7 @@ def test_copy_that_only_appends_is_ended_however_it_was_called(crane: Crane, com
 
 
 @pytest.mark.parametrize("crane", ["process"], indirect=True)
-def test_copy_that_names_the_same_files_from_its_own_folder_is_ended(crane: Crane) -> None:
+def test_copy_that_names_the_same_files_from_its_own_directory_is_ended(crane: Crane) -> None:
     crane.install(mode=">>")
     crane.arguments = f"--rules={crane.script} {crane.folder}/bin"
     kill(crane.start())
@@ -214,7 +216,7 @@ def test_other_script_of_the_same_name_is_left_alone_although_it_shares_the_log(
 
 
 @pytest.mark.parametrize("crane", ["process"], indirect=True)
-def test_copy_that_a_unit_has_started_goes_on_and_fails_the_stop(crane: Crane, unit: Path) -> None:
+def test_copy_that_a_unit_has_started_continues_and_fails_the_stop(crane: Crane, unit: Path) -> None:
     crane.install(mode=">>")
     kill(crane.start())
     copy = crane.by_hand(f"echo 0 >{unit}/cgroup.procs; {crane.program}")
@@ -232,7 +234,7 @@ def test_program_that_its_script_has_lost_is_not_gone_until_the_stop_has_ended_i
 
 
 @pytest.mark.parametrize("crane", ["script"], indirect=True)
-def test_program_goes_on_where_its_script_refuses_the_stop_and_says_that_it_runs(crane: Crane) -> None:
+def test_program_continues_where_its_script_refuses_the_stop_and_says_that_it_runs(crane: Crane) -> None:
     pid = crane.start()
     Path(crane.script).write_text('#!/bin/sh\n[ "$1" = status ]\n')
     assert (crane.agent("stop")[0], is_alive(pid), crane.agent("status")[0]) == (1, True, 0)

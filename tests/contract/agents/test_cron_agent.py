@@ -110,7 +110,7 @@ def test_run_whose_node_died_begins_again_and_knows_it(cron: Cron) -> None:
     assert eventually(lambda: cron.runs()[1:] == [f"begun {LAST_DUE} 1", f"done {LAST_DUE}"])
 
 
-def test_run_that_must_not_be_repeated_is_told_and_left(cron: Cron) -> None:
+def test_run_that_must_not_be_repeated_is_reported_and_left(cron: Cron) -> None:
     cron.begin_long_run()
     cron.lose_node()
     assert "was interrupted; not repeating it" in cron.agent("start", interrupted="skip")[1]
@@ -139,7 +139,7 @@ def test_run_that_outlasts_the_stop_is_ended_and_counts_as_interrupted(cron: Cro
     assert "was interrupted" in cron.agent("start")[1]
 
 
-def test_job_that_fails_is_told_and_no_failure_of_the_service(cron: Cron) -> None:
+def test_job_that_fails_is_reported_and_no_failure_of_the_service(cron: Cron) -> None:
     (cron.folder / "fail").touch()
     cron.agent("start")
     assert eventually(
@@ -162,7 +162,7 @@ def test_job_that_fails_is_told_and_no_failure_of_the_service(cron: Cron) -> Non
         ("path", "/nowhere", 5, "is its file system mounted?"),
     ],
 )
-def test_what_is_wrong_is_told_at_the_start(
+def test_what_is_wrong_is_reported_at_the_start(
     cron: Cron, name: str, value: str, status: int, said: str
 ) -> None:
     found, text = cron.agent("start", **{name: value})

@@ -83,7 +83,7 @@ def test_node_does_not_write_beside_another_nor_on_old_data(
     assert (status, why in text, bench.state["role"]) == (1, True, "Secondary")
 
 
-def test_node_that_was_the_last_to_write_goes_on_alone(bench: Bench, release: str) -> None:
+def test_node_that_was_the_last_to_write_continues_alone(bench: Bench, release: str) -> None:
     bench.set_state(drbd(release, "Primary", peer="", alone=True))
     assert bench.agent("drbd", "stop", **R0) == (0, "")
     assert bench.agent("drbd", "start", **R0) == (0, "r0 is primary here\n")
@@ -218,7 +218,7 @@ def test_handler_fences_the_peer_of_a_primary_once(cluster: Rig, bench: Bench) -
     assert [line.event for line in here.history()].count("fence.by-hand") == 1
 
 
-def test_node_goes_on_alone_when_the_other_is_fenced(cluster: Rig, bench: Bench, release: str) -> None:
+def test_node_continues_alone_when_the_other_is_fenced(cluster: Rig, bench: Bench, release: str) -> None:
     other = cluster.nodes[1]
     other.power_off()
     eventually(lambda: (seen := cluster.nodes[0].sees(other.name)) and not (seen.online or seen.victim))

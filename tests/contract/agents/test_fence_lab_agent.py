@@ -143,7 +143,7 @@ def test_unknown_node_is_a_failure(controller: PowerSocket) -> None:
     )
 
 
-def test_missing_socket_is_a_failure_with_the_cure(tmp_path: Path) -> None:
+def test_missing_socket_is_a_failure_with_the_remedy(tmp_path: Path) -> None:
     path = tmp_path / "none.sock"
     assert fence_at(path, "port=vapp2", "action=off") == (
         1,

@@ -47,7 +47,7 @@ def test_machine_is_stopped_hard_and_the_list_says_so(vmrun: Path, power: PowerS
     assert fence(vmrun, f"port={TWO}", "action=status")[0] == 2
 
 
-def test_machine_that_goes_on_running_is_a_failure(vmrun: Path, power: PowerSocket) -> None:
+def test_machine_that_continues_running_is_a_failure(vmrun: Path, power: PowerSocket) -> None:
     power.answer = lambda action, node: power.obey("list" if action == "list" else "status", node)
     status, _, err = fence(vmrun, f"port={TWO}", "action=off", "power_timeout=1")
     assert (status, "is not OFF after 1 s" in err) == (1, True)

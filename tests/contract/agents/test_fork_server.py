@@ -80,7 +80,7 @@ def test_many_runs_one_after_the_other_leave_nothing_behind(server: ForkServer) 
     assert Path(f"/proc/{server.process.pid}/task/{server.process.pid}/children").read_text() == ""
 
 
-def test_runs_go_on_side_by_side(server: ForkServer, tmp_path: Path) -> None:
+def test_runs_continue_side_by_side(server: ForkServer, tmp_path: Path) -> None:
     gates = [tmp_path / "gate-1", tmp_path / "gate-2"]
     for gate in gates:
         os.mkfifo(gate)
@@ -199,7 +199,7 @@ def test_agent_begins_and_is_noted_although_the_disk_is_full(server: ForkServer,
     assert not pid_file.is_symlink()
 
 
-def test_script_that_prints_megabytes_is_told_by_its_end(server: ForkServer, tmp_path: Path) -> None:
+def test_script_that_prints_megabytes_is_reported_by_its_end(server: ForkServer, tmp_path: Path) -> None:
     text = "head -c 5000000 /dev/zero | tr '\\0' x; echo; echo the end; exit 3"
     _started, exited, output = server.run(run_of(tmp_path, text))
     assert exited == AgentExited(id=1, status=1)

@@ -346,7 +346,7 @@ def test_file_system_that_became_read_only_has_failed(site: Site) -> None:
     assert site.fs("status", options="ro")[0] == 0
 
 
-def test_full_file_system_is_told_and_has_not_failed(site: Site) -> None:
+def test_full_file_system_is_reported_and_has_not_failed(site: Site) -> None:
     site.fs("start")
     fill = f"head -c 1G /dev/zero >{site.point}/data; test -s {site.point}/data"
     subprocess.run(site.view.command("sh", "-c", fill), check=True, stderr=subprocess.DEVNULL, timeout=60)
@@ -375,7 +375,7 @@ def test_what_cannot_be_mounted_is_refused(site: Site, parameters: dict[str, str
     assert site.fs("start", **parameters)[0] == status
 
 
-def test_folder_appears_at_another_place(tmp_path: Path, view: View) -> None:
+def test_directory_appears_at_another_place(tmp_path: Path, view: View) -> None:
     (tmp_path / "source").mkdir()
     (tmp_path / "source/page").write_text("hello")
     places = {"source": str(tmp_path / "source"), "mountpoint": str(tmp_path / "www")}
@@ -390,7 +390,7 @@ def test_folder_appears_at_another_place(tmp_path: Path, view: View) -> None:
     assert view.agent("bind-mount", "status", **places)[0] == 7
 
 
-def test_users_of_a_bound_folder_are_ended_and_no_others(tmp_path: Path) -> None:
+def test_users_of_a_bound_directory_are_ended_and_no_others(tmp_path: Path) -> None:
     places = {"source": str(tmp_path / "source"), "mountpoint": str(tmp_path / "www")}
     (tmp_path / "source").mkdir()
     # On the defect that this guards against, everything ends that its agent can see.

@@ -108,7 +108,7 @@ def _site(tmp_path: Path) -> Iterator[Site]:
         yield Site(tmp_path, stack)
 
 
-def test_file_system_that_is_exported_no_longer_is_free_while_the_server_goes_on(site: Site) -> None:
+def test_file_system_that_is_exported_no_longer_is_free_while_the_server_continues(site: Site) -> None:
     data, more = site.points
     site.serve("start")
     for path in site.points:
@@ -134,7 +134,7 @@ def test_exports_ignore_outdated_uuids_in_the_blkid_cache(site: Site) -> None:
         assert site.write(ONE, f"{path}/file") == 0
 
 
-def test_one_client_goes_on_when_another_is_shut_out(site: Site) -> None:
+def test_one_client_continues_when_another_is_shut_out(site: Site) -> None:
     site.serve("start")
     for target in (ONE, TWO):
         assert site.share("start", target, options="rw,no_root_squash,insecure") == (0, "")
@@ -203,7 +203,7 @@ def adapt_to_ganesha_6(source: Path) -> None:
         module.write_text(text.replace("_CORE_PARAM {{", "_CORE_PARAM {{ Allow_Set_Io_Flusher_Fail = true;"))
 
 
-def test_server_that_the_oldest_release_has_started_goes_on_with_today_s_agents(site: Site) -> None:
+def test_server_that_the_oldest_release_has_started_continues_with_today_s_agents(site: Site) -> None:
     data, more = site.points
     source = released_source(site.folder / "released")
     adapt_to_ganesha_6(source)

@@ -30,7 +30,7 @@ def _bench(tmp_path: Path, server: ForkServer) -> Iterator[Bench]:
     bench.agent("docker", "stop", name="web")
 
 
-def test_container_is_made_anew_checked_and_removed(bench: Bench) -> None:
+def test_container_is_recreated_checked_and_removed(bench: Bench) -> None:
     given = {"name": "web", "image": "nap", "run_opts": "--publish 80:80", "monitor_cmd": "test -d /"}
     assert bench.agent("docker", "status", **given)[0] == 7
     assert bench.agent("docker", "start", **given) == (0, "container web is running\n")

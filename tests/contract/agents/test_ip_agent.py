@@ -154,7 +154,7 @@ def test_link_down_prevents_a_start_unless_monitor_link_is_off(link: Cable) -> N
     assert link.node.agent("ip", "start", address=VIP, monitor_link="no").returncode == 0
 
 
-def test_interface_that_is_down_is_told_apart(link: Cable) -> None:
+def test_interface_that_is_down_gets_its_own_message(link: Cable) -> None:
     assert link.node.agent("ip", "start", address=VIP).returncode == 0
     link.node.ip("link", "set", "eth0", "down")
     assert link.node.agent("ip", "status", address=VIP, monitor_link="0").returncode == 2
@@ -176,7 +176,7 @@ def test_brief_loss_of_the_link_is_tolerated(link: Cable) -> None:
     assert ended.returncode == 0
 
 
-def test_address_without_a_static_neighbour_names_the_cure(link: Cable) -> None:
+def test_address_without_a_static_neighbour_names_the_remedy(link: Cable) -> None:
     ended = link.node.agent("ip", "start", address="192.0.2.7")
     assert ended.returncode == 1
     assert "no address in the subnet of 192.0.2.7 on any interface of this node" in ended.stdout
@@ -196,7 +196,7 @@ def test_pause_after_stop_is_as_long_as_sleeptime_says(link: Cable) -> None:
     assert time.monotonic() - began_s >= 1
 
 
-def test_missing_privilege_is_said(link: Cable) -> None:
+def test_missing_privilege_is_reported(link: Cable) -> None:
     command = [sys.executable, "-m", "standfast.agents.network.ip", "start"]
     ended = link.node.run(
         "setpriv",

@@ -283,7 +283,7 @@ def test_client_with_a_short_name_is_found_by_its_full_one(bench: Bench) -> None
 
 
 @pytest.mark.parametrize("target", ["10.1.4.0/24", "*"])
-def test_folder_is_exported_to_a_client_and_again_when_that_is_lost(bench: Bench, target: str) -> None:
+def test_directory_is_exported_to_a_client_and_again_when_that_is_lost(bench: Bench, target: str) -> None:
     folder = bench.folder / "a-long-folder"
     folder.mkdir()
     given = {"target": target, "path": str(folder), "fsid": "77", "options": "rw, no_root_squash"}

@@ -91,7 +91,7 @@ def test_workers_that_hang_fail_the_deep_check(bench: Bench) -> None:
         "listen 80; location / { proxy_pass http://127.0.0.1:9; }",
     ],
 )
-def test_site_that_serves_no_stranger_is_well(bench: Bench, site: str) -> None:
+def test_site_that_refuses_unknown_clients_is_healthy(bench: Bench, site: str) -> None:
     shell(bench, f"echo 'server {{ {site} }}' >/etc/nginx/sites-available/default")
     assert bench.agent("nginx", "start", **NGINX)[0] == 0
     assert bench.agent("nginx", "status", 10, **NGINX) == (0, "")

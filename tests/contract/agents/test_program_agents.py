@@ -74,7 +74,7 @@ def test_process_that_ignores_its_signal_is_killed_with_all_it_started(bench: Be
         assert not Path("/proc", (bench.folder / name).read_text().strip(), "exe").exists()
 
 
-def test_process_that_may_not_be_killed_goes_on_and_its_stop_has_failed(bench: Bench) -> None:
+def test_process_that_may_not_be_killed_continues_and_its_stop_has_failed(bench: Bench) -> None:
     bench.given_s = 5
     command = "/bin/sh -c 'trap \"\" TERM; echo $$ >self; while :; do sleep 1000; done'"
     given = {"command": command, "directory": str(bench.folder), "kill": "no"}
@@ -170,7 +170,7 @@ def test_route_that_makes_no_sense_is_refused(bench: Bench, way: dict[str, str])
     assert (status, text.count("\n")) == (2, 1)
 
 
-def test_unit_that_fails_is_told_with_the_place_of_its_journal(bench: Bench) -> None:
+def test_unit_that_fails_is_reported_with_the_place_of_its_journal(bench: Bench) -> None:
     bench.set_state(UNIT | {"broken": "yes"})
     status, text = bench.agent("systemd", "start", unit="nap")
     assert status == 1

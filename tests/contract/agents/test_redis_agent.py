@@ -255,7 +255,7 @@ def test_start_is_over_when_it_has_read_its_data(bench: Bench) -> None:
     assert shell(bench, f"redis-cli -h {ADDRESS} dbsize") == "2000\n"
 
 
-def test_one_that_refuses_everybody_is_told(bench: Bench) -> None:
+def test_one_that_refuses_everybody_is_reported(bench: Bench) -> None:
     shell(bench, "sed -i /^requirepass/d /etc/redis/redis.conf")
     assert bench.agent("redis", "start", **REDIS)[0] == 0
     status, text = bench.agent("redis", "status", **REDIS)
@@ -270,7 +270,7 @@ def test_one_that_refuses_connections_briefly_passes_its_monitor(bench: Bench) -
     assert bench.agent("redis", "status", 10, **REDIS) == (0, "")
 
 
-def test_one_that_speaks_tls_only_is_well(bench: Bench) -> None:
+def test_one_that_speaks_tls_only_is_healthy(bench: Bench) -> None:
     shell(
         bench, "cd /mnt; openssl req -x509 -newkey ed25519 -nodes -subj /CN=x -keyout k -out c; chmod a+r k"
     )

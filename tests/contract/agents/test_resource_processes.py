@@ -126,7 +126,7 @@ def test_suspended_program_fails_its_check_and_ends_in_order_with_its_worker(ben
     assert (bench.folder / "saved").exists()
 
 
-def test_program_that_is_suspended_for_a_moment_is_well(bench: Bench) -> None:
+def test_program_that_is_suspended_for_a_moment_is_healthy(bench: Bench) -> None:
     given = perl(
         bench,
         f"fork or do {{ {AWAIT_GO.replace('go', 'left')} sleep 6; kill CONT, getppid; exit }}; "

@@ -50,7 +50,7 @@ def test_script_is_run_with_the_operation_and_the_environment(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("operation", ["start", "stop", "status"])
-def test_failing_script_is_told_with_what_it_printed(tmp_path: Path, operation: str) -> None:
+def test_failing_script_is_reported_with_what_it_printed(tmp_path: Path, operation: str) -> None:
     file = script(tmp_path, "#!/bin/sh\necho port 80 is taken\necho by another >&2\nexit 7\n")
     ended = run(tmp_path, operation, file=file)
     assert (ended.returncode, ended.stderr) == (1, "")
@@ -162,7 +162,7 @@ def test_pipe_and_socket_are_invalid_arguments(tmp_path: Path) -> None:
     assert codes == [2, 2]
 
 
-def test_script_that_is_not_executable_names_the_cure(tmp_path: Path) -> None:
+def test_script_that_is_not_executable_names_the_remedy(tmp_path: Path) -> None:
     file = script(tmp_path, "#!/bin/sh\n", mode=0o644)
     ended = run(tmp_path, "start", file=file)
     assert (ended.returncode, ended.stdout) == (

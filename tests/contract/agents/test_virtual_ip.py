@@ -55,7 +55,7 @@ def answers(client: Namespace, address: str) -> bool:
     return "refused" in client.run("timeout", "10", "bash", "-c", f": </dev/tcp/{address}/9").stderr
 
 
-def test_announcements_go_on_for_five_seconds_after_the_start(link: Cable) -> None:
+def test_announcements_continue_for_five_seconds_after_the_start(link: Cable) -> None:
     assert sum(REPEAT_GAPS_MS) == 5000
     with link.peer.hearing("eth0", ETHERTYPE_ARP) as frames:
         succeed(link.node, "start", address=VIP)

@@ -23,7 +23,7 @@ PAIR = equal_votes(1, 2)
 THREE = equal_votes(1, 2, 3)
 
 
-def test_when_corosync_dies_the_events_end_with_an_error_and_the_others_go_on(
+def test_when_corosync_dies_the_events_end_with_an_error_and_the_others_continue(
     corosync: CorosyncArena,
 ) -> None:
     one, two, three = gather(corosync, (1, 2, 3), THREE)
@@ -114,7 +114,7 @@ def test_a_machine_whose_daemon_is_missing_has_no_vote(corosync: CorosyncArena) 
 
 
 @pytest.mark.long
-def test_a_ring_that_does_not_form_is_said(corosync: CorosyncArena) -> None:
+def test_a_ring_that_does_not_form_is_reported(corosync: CorosyncArena) -> None:
     witnesses = gather(corosync, (1, 2, 3), THREE)
     corosync.cut(1, 2)
     corosync.wait(
@@ -155,7 +155,7 @@ def test_a_daemon_among_others_of_another_release_goes_and_says_why(corosync: Co
 
 
 @pytest.mark.long
-def test_what_nobody_can_read_is_said_and_does_no_harm(corosync: CorosyncArena) -> None:
+def test_unreadable_message_is_reported_and_does_no_harm(corosync: CorosyncArena) -> None:
     one, two = gather(corosync, (1, 2), PAIR)
     with corosync.stranger(2, bytes((VERSION,)) + b"nonsense"):
         corosync.wait(lambda: any("malformed message" in text for text in notices(one)))
@@ -198,7 +198,9 @@ def test_quorum_is_steady_while_an_update_changes_the_votes(corosync: CorosyncAr
 
 
 @pytest.mark.long
-def test_a_wish_that_corosync_does_not_keep_is_told_once_and_then_left(corosync: CorosyncArena) -> None:
+def test_setting_that_corosync_does_not_keep_is_reported_once_and_not_retried(
+    corosync: CorosyncArena,
+) -> None:
     """It always expects the votes that a quorum device may cast, and goes back to them. exec/votequorum.c."""
     table = VoteTable(votes=PAIR.votes, expected_votes=3, arbiter=True)
     witnesses = gather(corosync, (1, 2), table)

@@ -222,7 +222,7 @@ def test_two_frozen_nodes_wake_up_one_after_the_other(alert_arena: Arena) -> Non
     arena.wait(lambda: last_view(three).joined == (1, 2))
 
 
-def test_a_node_that_stands_still_for_a_moment_loses_nothing(arena: Arena) -> None:
+def test_a_node_that_stalls_for_a_moment_loses_nothing(arena: Arena) -> None:
     one, two = gather(arena, (1, 2), PAIR)
     views = len(one.views())
     arena.freeze(2)
@@ -300,7 +300,7 @@ def test_a_daemon_that_dies_on_the_other_side_is_not_among_those_who_come_back(a
 
 
 @pytest.mark.timing
-def test_the_flag_tells_each_view_whether_it_is_quorate(alert_arena: Arena) -> None:
+def test_flag_shows_whether_each_view_is_quorate(alert_arena: Arena) -> None:
     arena = alert_arena
     (one,) = gather(arena, (1,), THREE)
     arena.wait(lambda: flag(one) is False)

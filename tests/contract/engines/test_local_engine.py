@@ -41,7 +41,7 @@ def run_sequencer(*arguments: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-def test_a_second_sequencer_on_the_socket_refuses_and_the_first_goes_on(local: LocalArena) -> None:
+def test_a_second_sequencer_on_the_socket_refuses_and_the_first_continues(local: LocalArena) -> None:
     refused = run_sequencer(local.socket_path)
     assert (refused.returncode, refused.stdout) == (1, "")
     assert refused.stderr == (
@@ -79,7 +79,7 @@ def test_a_sequencer_that_is_told_to_end_removes_its_socket(tmp_path: Path) -> N
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_socket_that_cannot_be_made_is_said_in_a_sentence(tmp_path: Path) -> None:
+def test_a_socket_that_cannot_be_made_is_reported_in_a_sentence(tmp_path: Path) -> None:
     for path in (tmp_path / "missing" / "s", tmp_path / ("s" * 120)):
         refused = run_sequencer(str(path))
         assert refused.returncode == 1
@@ -96,7 +96,7 @@ def test_a_file_in_the_sockets_place_is_left_alone(tmp_path: Path) -> None:
     assert path.read_text() == "precious"
 
 
-def test_a_token_time_that_is_no_number_is_said_in_a_sentence(tmp_path: Path) -> None:
+def test_a_token_time_that_is_no_number_is_reported_in_a_sentence(tmp_path: Path) -> None:
     refused = run_sequencer(str(tmp_path / "s"), "--token-ms", "soon")
     assert refused.returncode == 2
     assert '"soon" is not a number of milliseconds between 50 and 300000' in refused.stderr
@@ -268,7 +268,7 @@ def part(*, hosts: tuple[int, ...], members: tuple[int, ...]) -> link_faults.Par
     return link_faults.Partition(hosts=tuple(map(NodeId, hosts)), members=tuple(map(NodeId, members)))
 
 
-def test_the_administrator_sees_who_reaches_whom_and_mends_one_link(local: LocalArena) -> None:
+def test_the_administrator_sees_who_reaches_whom_and_repairs_one_link(local: LocalArena) -> None:
     local.host_up(3)
     (one, _) = gather(local, (1, 2), PAIR)
     local.wait(lambda: last_view(one).hosts == (1, 2, 3))

@@ -68,7 +68,7 @@ def test_file_from_the_field_fits_the_schema_but_for_what_is_unknown(file: Path)
     assert bool(unfit) == ("[I60]" in "".join(load(file.name, file.read_bytes()).lines)), unfit
 
 
-def test_old_name_of_a_limit_is_obeyed_and_told() -> None:
+def test_old_name_of_a_limit_is_obeyed_and_reported() -> None:
     file = next(file for file in FILES if file.stem == "rhel5-nfs-server")
     loaded = load("f", file.read_bytes())
     assert loaded.cluster is not None

@@ -65,7 +65,7 @@ def test_json_says_what_a_service_waits_for() -> None:
     assert json.loads(out)["services"]["service:reports"]["waits_for"] is None
 
 
-def test_service_that_only_a_person_starts_is_told_and_takes_no_place(tmp_path: Path) -> None:
+def test_service_that_only_a_person_starts_is_reported_and_takes_no_place(tmp_path: Path) -> None:
     conf = tmp_path / "cluster.conf"
     text = (HERE / "example.xml").read_text()
     conf.write_text(text.replace('name="db"', 'name="db" autostart="0" exclusive="1"'))

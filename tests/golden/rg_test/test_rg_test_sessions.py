@@ -81,7 +81,7 @@ def test_service_is_really_started_checked_and_stopped(tmp_path: Path) -> None:
     assert (tmp_path / "log").read_text().split()[0] == "start"
 
 
-def test_agents_of_a_folder_come_before_ours(tmp_path: Path) -> None:
+def test_agents_of_a_directory_come_before_ours(tmp_path: Path) -> None:
     agent = tmp_path / "mine.sh"
     agent.write_text(
         "#!/bin/sh\n"

@@ -113,7 +113,7 @@ def test_container_outlives_its_daemon(survivor: Shelter) -> None:
     assert survivor.shell(SECOND, CONTAINER) == pid
 
 
-def test_client_of_nfs_goes_on_with_its_open_file(survivor: Shelter) -> None:
+def test_client_of_nfs_continues_with_its_open_file(survivor: Shelter) -> None:
     assert survivor.shell(CORE, f"{KEEP} read 10.1.4.160 /run/kept") == "row"
 
 

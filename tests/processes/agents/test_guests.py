@@ -37,7 +37,7 @@ def test_guest_is_a_group_of_its_own_that_fails_over() -> None:
 
 
 @pytest.mark.long
-def test_guest_that_runs_before_the_cluster_goes_on_and_is_missed_as_soon_as_it_dies() -> None:
+def test_guest_that_runs_before_the_cluster_continues_and_is_missed_as_soon_as_it_dies() -> None:
     never = '<action name="status" interval="1h"/>'
     with hosts(GIVEN.replace("/>", f">{never}</vm>"), "guest1", running=("guest1", SECOND)) as made:
         eventually(lambda: made.states(FIRST).get(GUEST) == ("started", SECOND))
@@ -47,7 +47,7 @@ def test_guest_that_runs_before_the_cluster_goes_on_and_is_missed_as_soon_as_it_
 
 
 @pytest.mark.long
-def test_guest_that_runs_when_it_is_added_to_the_configuration_goes_on() -> None:
+def test_guest_that_runs_when_it_is_added_to_the_configuration_continues() -> None:
     with hosts('<service name="web"/>', "guest1", running=("guest1", SECOND)) as made:
         added = made.command(FIRST, "ccs", "-h", "localhost", "--addvm", "guest1", "autostart=0")
         assert added.returncode == 0, added
@@ -72,7 +72,7 @@ def test_guest_migrates_while_it_runs_or_stays_where_it_is() -> None:
 
 
 @pytest.mark.long
-def test_guest_whose_node_dies_while_it_migrates_is_started_anew_once() -> None:
+def test_guest_whose_node_dies_while_it_migrates_is_restarted_once() -> None:
     with hosts(SLOW, "guest1") as made:
         made.host("guest1", boots=1)
         with migrating(made) as asked:

@@ -117,7 +117,7 @@ def test_stop_that_was_under_way_is_carried_out_by_the_next_daemon() -> None:
         eventually(lambda: not list((owner.run_dir / "running").glob("*.json")))
 
 
-def test_what_an_earlier_boot_has_started_is_not_believed_to_run() -> None:
+def test_what_an_earlier_boot_has_started_is_not_assumed_to_run() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")
@@ -146,7 +146,7 @@ def test_services_are_stopped_once_when_a_machine_has_booted() -> None:
 
 
 @pytest.mark.long
-def test_node_whose_agents_server_died_goes_on_with_a_new_one() -> None:
+def test_node_whose_agents_server_died_continues_with_a_new_one() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")

@@ -158,7 +158,7 @@ def test_memory_of_the_daemon_is_locked_and_it_is_spared_when_memory_is_short() 
         assert [oom_score(pid) for pid in (daemon, server, service)] == [lowest_oom_score(), 0, 0]
 
 
-def test_daemon_without_privileges_says_once_that_it_goes_on_without() -> None:
+def test_daemon_without_privileges_says_once_that_it_continues_without() -> None:
     with rig("vapp1") as cluster:
         node = cluster.nodes[0]
         node.conf.write_text(cluster.conf(cluster.service("web")))

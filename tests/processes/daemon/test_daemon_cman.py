@@ -201,7 +201,7 @@ def test_m09_changes_without_a_number_change_nothing() -> None:
 
 
 @pytest.mark.long
-def test_m10_kill_goes_on_after_an_unknown_name() -> None:
+def test_m10_kill_continues_after_an_unknown_name() -> None:
     with rig(*THREE) as cluster:
         cluster.start(cluster.conf())
         first, second, _ = cluster.nodes
@@ -249,7 +249,7 @@ def test_m16_five_nodes_in_two_parts_have_one_owner_and_the_smaller_part_restart
 
 
 @pytest.mark.long
-def test_m17_the_half_of_two_that_can_fence_goes_on_and_the_other_is_reset() -> None:
+def test_m17_the_half_of_two_that_can_fence_continues_and_the_other_is_reset() -> None:
     with rig(token_ms=TOKEN_MS) as cluster:
         cluster.start(founding(cluster).replace("<rm >", f"<rm >{cluster.service('web')}"))
         first, second = cluster.nodes

@@ -119,7 +119,7 @@ def test_policy_of_a_running_service_changes_without_a_call_of_its_agents() -> N
         assert owner.pid_of("web") == pid
 
 
-def test_service_with_a_change_that_cannot_be_started_is_recovered_and_the_other_one_goes_on() -> None:
+def test_service_with_a_change_that_cannot_be_started_is_recovered_and_the_other_one_continues() -> None:
     with rig() as cluster:
         web, mail = cluster.service("web"), cluster.service("mail")
         cluster.start(cluster.conf(web + mail))

@@ -115,7 +115,7 @@ def stays(node: Node) -> bool:
 
 
 @pytest.mark.long
-def test_a_stop_without_the_cluster_goes_on_when_the_daemon_is_also_told_to_end() -> None:
+def test_a_stop_without_the_cluster_continues_when_the_daemon_is_also_told_to_end() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web", HELD_STOP)))
         owner = cluster.owner("web")

@@ -111,7 +111,7 @@ def test_node_that_was_fenced_by_hand_is_not_fenced_again_and_all_remember_it() 
         assert f'"victim":"{owner.name}","nodeid"' in (other.state_dir / "fencings.log").read_text()
 
 
-def test_node_gets_its_access_back_before_it_takes_part() -> None:
+def test_node_gets_its_access_back_before_it_is_an_active_member() -> None:
     with rig() as cluster:
         plugs, conf = with_plugs(cluster, "", f'passwd="{SECRET}"')
         unfence = '<unfence><device name="power" plug="2" action="on"/></unfence></clusternode>'

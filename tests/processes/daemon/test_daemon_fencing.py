@@ -142,7 +142,7 @@ def test_acknowledging_a_node_that_is_no_victim_is_refused() -> None:
 
 
 @pytest.mark.long
-def test_victim_without_a_fence_method_is_said_to_need_a_person() -> None:
+def test_victim_without_a_fence_method_is_reported_to_need_a_person() -> None:
     with rig() as cluster:
         conf = cluster.conf(cluster.service("web")).replace('<device name="power" plug="vapp1"/>', "")
         conf = conf.replace('<device name="power" plug="vapp2"/>', "")

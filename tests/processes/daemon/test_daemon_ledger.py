@@ -33,7 +33,7 @@ def is_whole(node: Node) -> bool:
     return not (node.state_dir / "ledger" / GAP_FILE).exists()
 
 
-def test_node_that_was_away_gets_what_it_missed_and_tells_what_it_alone_saw() -> None:
+def test_node_that_was_away_gets_what_it_missed_and_reports_what_it_alone_saw() -> None:
     with rig(*THREE) as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         one, two, three = cluster.nodes
@@ -66,7 +66,7 @@ def test_node_that_was_away_gets_what_it_missed_and_tells_what_it_alone_saw() ->
         assert len(starts_of(three, one)) == 2
 
 
-def test_loss_of_quorum_stands_in_every_ledger() -> None:
+def test_loss_of_quorum_stands_in_every_event_log() -> None:
     with rig(*THREE, token_ms=TOKEN_MS) as cluster:
         cluster.start(cluster.conf(cluster.service("web"), daemon='post_fail_delay="30"'))
         one, two, three = cluster.nodes

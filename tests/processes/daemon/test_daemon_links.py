@@ -34,7 +34,7 @@ asyncio.run(main())
 ADDRESSES = "ip address add 10.1.4.150/32 dev lo; ip address add fd00::150/128 dev lo"
 
 
-def test_change_of_a_link_and_the_end_of_an_address_are_told() -> None:
+def test_change_of_a_link_and_the_end_of_an_address_are_reported() -> None:
     if shutil.which("ip") is None or subprocess.run([*NAMESPACE, "true"], check=False).returncode:
         pytest.skip("no network namespace can be made here")
     done = subprocess.run(

@@ -49,7 +49,7 @@ def test_what_a_running_service_shares_with_a_new_one_is_not_stopped() -> None:
 
 
 @pytest.mark.long
-def test_daemon_that_starts_anew_stops_only_what_is_new_since_an_earlier_one() -> None:
+def test_daemon_that_restarts_stops_only_what_is_new_since_an_earlier_one() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")

@@ -77,7 +77,7 @@ def managed(cluster: Rig) -> Iterator[Manager]:
         manager.close()
 
 
-def test_daemon_tells_what_it_waits_for_and_what_runs() -> None:
+def test_daemon_reports_what_it_waits_for_and_what_runs() -> None:
     with rig("vapp1") as cluster, managed(cluster) as manager:
         node = cluster.nodes[0]
         node.conf.write_text(cluster.conf(cluster.service("web")))
@@ -152,7 +152,7 @@ def test_node_with_a_frozen_service_stays_and_asks_for_no_more_time() -> None:
 
 
 @pytest.mark.long
-def test_daemon_that_begins_anew_is_not_killed_while_it_loads() -> None:
+def test_daemon_that_restarts_is_not_killed_while_it_loads() -> None:
     with rig("vapp1") as cluster, managed(cluster) as manager:
         node = cluster.nodes[0]
         node.conf.write_text(cluster.conf())

@@ -59,7 +59,7 @@ def die(node: Node, name: str) -> int:
     return pid
 
 
-def test_independent_part_is_restarted_in_place_while_the_rest_goes_on() -> None:
+def test_independent_part_is_restarted_in_place_while_the_rest_continues() -> None:
     with rig("vapp1") as cluster:
         cluster.start(two_parts(cluster, '__independent_subtree="1"'))
         owner = cluster.owner("web")
@@ -73,7 +73,7 @@ def test_independent_part_is_restarted_in_place_while_the_rest_goes_on() -> None
 
 
 @pytest.mark.long
-def test_what_is_killed_for_a_restart_in_place_is_told() -> None:
+def test_what_is_killed_for_a_restart_in_place_is_reported() -> None:
     with rig("vapp1") as cluster:
         command = (
             f"/bin/sh -c 'trap : TERM; echo $$ >>{cluster.nodes[0].root}/deaf; while :; do sleep 1; done'"

@@ -21,7 +21,7 @@ from standfast.wire.operations import Code, Operation
 pytestmark = pytest.mark.lab
 
 
-def test_daemon_begins_anew_and_its_services_are_neither_stopped_nor_started() -> None:
+def test_daemon_restarts_and_its_services_are_neither_stopped_nor_started() -> None:
     with rig() as cluster:
         for node in cluster.nodes:  # the clock has been set back since an earlier start
             line = {"at_ms": 4 * 10**12, "event": "daemon.started", "subject": node.name, "text": ""}
@@ -44,7 +44,7 @@ def test_daemon_begins_anew_and_its_services_are_neither_stopped_nor_started() -
         assert "start" not in cluster.other(owner).calls("web")
 
 
-def test_hangups_do_not_end_a_daemon_that_begins_anew() -> None:
+def test_hangups_do_not_end_a_daemon_that_restarts() -> None:
     with rig("vapp1") as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         node = cluster.owner("web")

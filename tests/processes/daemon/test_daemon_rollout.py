@@ -95,7 +95,7 @@ def test_command_runs_on_each_empty_node_and_on_this_one_last(cluster: Rig) -> N
     assert not any("$a" in line.text for node in cluster.nodes for line in node.history())
 
 
-def test_failed_command_stops_it_until_an_operator_lets_it_go_on(cluster: Rig) -> None:
+def test_failed_command_stops_it_until_an_operator_lets_it_continue(cluster: Rig) -> None:
     vapp1, vapp2, vapp3 = cluster.nodes
     (vapp2.root / "fail").touch()
     stopped = update(cluster, "--without", "vapp1")
@@ -111,7 +111,7 @@ def test_failed_command_stops_it_until_an_operator_lets_it_go_on(cluster: Rig) -
 
 
 @pytest.mark.long
-def test_it_goes_on_when_the_daemon_begins_anew_beside_the_command(cluster: Rig) -> None:
+def test_it_continues_when_the_daemon_restarts_beside_the_command(cluster: Rig) -> None:
     _, vapp2, vapp3 = cluster.nodes
     (vapp2.root / "hold").touch()
     assert update(cluster, "--no-wait", "--without", "vapp1,vapp3").returncode == 0

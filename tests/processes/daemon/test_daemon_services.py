@@ -77,7 +77,7 @@ def test_service_whose_check_fails_is_restarted() -> None:
         assert cluster.owner("web") is owner
 
 
-def test_start_that_fails_everywhere_is_stopped_and_told_with_the_agents_own_words() -> None:
+def test_start_that_fails_everywhere_is_stopped_and_reported_with_the_agents_own_words() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web", FAIL_ON_START, 'autostart="0"')))
         outcome = operate(cluster, Operation.ENABLE)
@@ -130,7 +130,7 @@ def test_agent_that_prints_megabytes_works_like_any_other() -> None:
 
 
 @pytest.mark.long
-def test_script_that_does_not_exist_is_said_by_name_and_the_service_is_not_started() -> None:
+def test_script_that_does_not_exist_is_reported_by_name_and_the_service_is_not_started() -> None:
     with rig() as cluster:
         missing = '<service name="web" autostart="0"><script name="web" file="/nonexistent/http"/></service>'
         cluster.start(cluster.conf(missing))

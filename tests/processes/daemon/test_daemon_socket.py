@@ -126,7 +126,7 @@ def test_ordinary_user_may_not_act(shared: Rig) -> None:
         "latin",
     ],
 )
-def test_line_that_is_no_call_gets_a_sentence_and_harms_nobody(shared: Rig, line: bytes, code: str) -> None:
+def test_malformed_call_gets_an_error_and_has_no_effect(shared: Rig, line: bytes, code: str) -> None:
     first = shared.nodes[0]
     answer = exchange_or_hang_up(first, line)
     assert isinstance(answer, Failure)
@@ -175,7 +175,7 @@ def test_clients_that_never_read_or_never_speak_do_not_keep_others_waiting() -> 
             connection.close()
 
 
-def test_more_clients_than_the_daemon_takes_are_told_so() -> None:
+def test_clients_beyond_the_limit_get_an_error() -> None:
     with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         first = cluster.nodes[0]
@@ -256,7 +256,7 @@ def test_client_sees_the_end_of_a_daemon_that_dies() -> None:
             assert connection.recv(1) == b""
 
 
-def test_socket_is_open_to_all_and_its_folder_cannot_be_written() -> None:
+def test_socket_is_open_to_all_and_its_directory_cannot_be_written() -> None:
     with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         path = Path(cluster.nodes[0].run_dir, "control.sock")

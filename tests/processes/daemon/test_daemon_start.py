@@ -97,7 +97,7 @@ def test_name_that_the_file_does_not_have_is_refused_with_those_that_it_has() ->
         assert 'Overridden node name is not in CCS: "vapp9" is not one of vapp1, vapp2' in said
 
 
-def test_second_daemon_on_a_node_is_refused_and_the_first_goes_on() -> None:
+def test_second_daemon_on_a_node_is_refused_and_the_first_continues() -> None:
     with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         node = cluster.nodes[0]
@@ -111,7 +111,7 @@ def test_second_daemon_on_a_node_is_refused_and_the_first_goes_on() -> None:
 
 
 @pytest.mark.long
-def test_missing_sequencer_is_said_with_the_command_that_starts_it() -> None:
+def test_missing_sequencer_is_reported_with_the_command_that_starts_it() -> None:
     with rig("vapp1") as cluster:
         node = one_node(cluster)
         said = start_and_fail(node, "--sequencer", "/nonexistent/seq.sock", status=ExitStatus.FAILURE)
@@ -140,7 +140,7 @@ def test_cluster_starts_although_a_loss_of_power_has_emptied_all_epochs() -> Non
 
 
 @pytest.mark.long
-def test_folder_that_cannot_be_made_is_named() -> None:
+def test_directory_that_cannot_be_made_is_named() -> None:
     with rig("vapp1") as cluster:
         node = one_node(cluster)
         Path(node.root, "run").write_text("a file in the way")
@@ -210,7 +210,7 @@ def test_daemon_that_cannot_start_in_the_background_says_so_in_the_foreground() 
 
 
 @pytest.mark.long
-def test_other_peoples_agents_are_found_in_the_folders_that_are_named() -> None:
+def test_other_peoples_agents_are_found_in_the_directories_that_are_named() -> None:
     with rig("vapp1") as cluster:
         node = one_node(cluster)
         folder = cluster.folder / "agents"

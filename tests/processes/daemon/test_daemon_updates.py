@@ -76,7 +76,7 @@ def halfway(cluster: Rig) -> Iterator[Path]:
 
 @pytest.mark.long
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=["Ctrl-C", "SIGKILL"])
-def test_update_whose_command_is_interrupted_goes_on(number: signal.Signals) -> None:
+def test_update_whose_command_is_interrupted_continues(number: signal.Signals) -> None:
     with rig(token_ms=PATIENT_MS) as cluster:
         cluster.start(cluster.conf())
         first = cluster.nodes[0]
@@ -113,7 +113,7 @@ def test_daemon_that_is_killed_in_the_middle_leaves_whole_files_that_become_the_
         assert updated(first, cluster.conf(version=3)).new == 3
 
 
-def test_of_two_updates_at_once_one_wins_and_the_other_is_told() -> None:
+def test_of_two_updates_at_once_one_wins_and_the_other_is_refused() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf())
         texts = [
@@ -170,7 +170,7 @@ def test_update_without_quorum_is_refused_and_changes_nothing() -> None:
 
 
 @pytest.mark.long
-def test_nodes_that_share_one_folder_all_take_an_update() -> None:
+def test_nodes_that_share_one_directory_all_take_an_update() -> None:
     with rig() as cluster:
         first, second = cluster.nodes
         second.conf.parent.rmdir()

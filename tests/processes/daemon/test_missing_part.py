@@ -48,7 +48,7 @@ def test_service_starts_only_where_all_of_it_can_be_loaded() -> None:
 
 
 @pytest.mark.long
-def test_running_service_goes_on_where_a_new_file_adds_what_cannot_be_loaded() -> None:
+def test_running_service_continues_where_a_new_file_adds_what_cannot_be_loaded() -> None:
     with rig("vapp1", "vapp2") as cluster:
         script = f'<script name="web" file="{cluster.script("web")}"/>'
         cluster.start(cluster.conf(f'<service name="web">{script}</service>'))

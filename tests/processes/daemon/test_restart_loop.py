@@ -24,7 +24,7 @@ def test_pause_begins_after_five_failures_and_grows_to_half_a_minute() -> None:
 @pytest.mark.long
 @pytest.mark.lab
 @pytest.mark.parametrize(("place", "what"), [("", "it"), ('__independent_subtree="1"', "a resource")])
-def test_pauses_between_restarts_grow_are_told_and_end_with_the_service(place: str, what: str) -> None:
+def test_pauses_between_restarts_grow_are_reported_and_end_with_the_service(place: str, what: str) -> None:
     with rig("vapp1") as cluster:
         service = f'<service name="crane"><process name="crane" command="/bin/sleep 0.3" {place}/></service>'
         cluster.start(cluster.conf(service))

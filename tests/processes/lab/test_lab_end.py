@@ -92,7 +92,7 @@ def test_sixteen_nodes_come_up(folder: Path, isolated: bool) -> None:
 
 
 @pytest.mark.long
-def test_a_second_lab_in_the_same_folder_is_refused(lab: Lab, folder: Path) -> None:
+def test_a_second_lab_in_the_same_directory_is_refused(lab: Lab, folder: Path) -> None:
     with pytest.raises(StandfastError, match=f"a lab is already running in {folder}"):
         Lab.up(wanted(folder, isolated=False))
     assert lab.status().machines[0].name == "core"
@@ -109,7 +109,7 @@ def test_what_a_dead_lab_left_is_cleared_away_by_the_next(folder: Path) -> None:
         assert "old" not in lab.place.log("vapp1").read_text()
 
 
-def test_a_folder_with_other_things_in_it_is_left_alone(folder: Path) -> None:
+def test_a_directory_with_other_things_in_it_is_left_alone(folder: Path) -> None:
     folder.mkdir()
     (folder / "thesis.tex").touch()
     with pytest.raises(StandfastError, match="not empty and does not contain a lab"):
@@ -117,7 +117,7 @@ def test_a_folder_with_other_things_in_it_is_left_alone(folder: Path) -> None:
     assert (folder / "thesis.tex").exists()
 
 
-def test_a_folder_whose_path_is_too_long_for_sockets_is_a_sentence(folder: Path) -> None:
+def test_a_directory_whose_path_is_too_long_for_sockets_is_a_sentence(folder: Path) -> None:
     with pytest.raises(StandfastError, match="choose a shorter directory with --dir"):
         Lab.up(wanted(folder / ("x" * 100), isolated=False))
 

@@ -186,7 +186,7 @@ def test_machines_whose_first_processes_die_are_off_and_leave_nothing(lab: Lab) 
     assert lab.node("vapp1").run(["true"]).returncode == 0
 
 
-def test_a_frozen_node_stands_still_and_goes_on_where_it_stood(lab: Lab, tmp_path: Path) -> None:
+def test_a_frozen_node_stalls_and_continues_where_it_stood(lab: Lab, tmp_path: Path) -> None:
     ticks = tmp_path / "ticks"
     tmp_path.chmod(0o777)
     loop = f"while :; do echo x >>{ticks}; sleep 0.01; done"
@@ -304,7 +304,7 @@ def test_the_web_server_that_was_killed_is_dead_to_its_script(loopback_web_port,
 
 
 @pytest.mark.long
-def test_the_web_server_serves_its_folder_and_nothing_else(loopback_web_port, lab: Lab) -> None:
+def test_the_web_server_serves_its_directory_and_nothing_else(loopback_web_port, lab: Lab) -> None:
     lab.node("vapp1").run([lab.httpd_init_script, "start"], check=True)
     (lab.place.get_machine_root("vapp1") / "var/www/html/page.txt").write_text("a page\n")
     address = "10.1.4.201" if lab.layout().isolated else lab.network.service_address

@@ -35,7 +35,7 @@ def told(text: str) -> str:
     return re.sub(r'(os|xen_host)="[^"]+"', r"\1", text.removeprefix(DECLARATION))
 
 
-def test_greeting_and_refusals_are_those_of_old_to_the_byte() -> None:
+def test_greeting_and_refusals_are_those_of_rhcs_to_the_byte() -> None:
     with rig("vapp1") as cluster, old_agent(node := cluster.nodes[0]) as agent:
         node.conf.write_text(cluster.conf())
         with socket.create_connection(("127.0.0.1", agent.port)) as plain:
@@ -58,7 +58,7 @@ def test_greeting_and_refusals_are_those_of_old_to_the_byte() -> None:
 
 
 @pytest.mark.long
-def test_each_success_code_is_that_of_old_to_the_byte() -> None:
+def test_each_success_code_is_that_of_rhcs_to_the_byte() -> None:
     with rig("vapp1") as cluster, old_agent(node := cluster.nodes[0]) as agent:
         node.conf.write_text(cluster.conf())
         with agent.client() as client:
@@ -159,7 +159,7 @@ CMAN = variable("services", "list_xml", "", '<service name="cman"/>')
 
 
 @pytest.mark.long
-def test_batch_goes_on_after_the_agent_was_killed() -> None:
+def test_batch_continues_after_the_agent_was_killed() -> None:
     with rig("vapp1") as cluster, old_agent(cluster.nodes[0]) as agent:
         gate = cluster.nodes[0].root / "gate"
         agent.has_program("systemctl", "")
@@ -177,7 +177,7 @@ def test_batch_goes_on_after_the_agent_was_killed() -> None:
 
 
 @pytest.mark.long
-def test_batch_goes_on_after_the_reboot_that_it_asked_for() -> None:
+def test_batch_continues_after_the_reboot_that_it_asked_for() -> None:
     with rig("vapp1") as cluster, old_agent(cluster.nodes[0]) as agent:
         agent.has_program("systemctl", f'[ "$1" != reboot ] || kill -9 {agent.pid}')
         begun = begin(agent, request("reboot", "reboot_now"), request("service", "enable", CMAN))

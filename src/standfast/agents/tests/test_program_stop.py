@@ -22,7 +22,7 @@ def _child() -> Iterator[int]:
         child.kill()
 
 
-def test_stop_goes_on_when_somebody_was_in_the_way_until_a_moment_ago(child: int) -> None:
+def test_stop_continues_when_somebody_was_in_the_way_until_a_moment_ago(child: int) -> None:
     ending = ProcessStopper({}, io.StringIO(), held_s=0.4)
     ending.signal_and_wait(lambda: (ProcessToStop(child, "sh"),))  # which takes longer than that
     assert ending.wait_briefly(())

@@ -16,7 +16,7 @@ from standfast.command_line.dispatch import dispatch_command
 CONF = '<cluster name="c" config_version="{}"><clusternodes><clusternode name="a" nodeid="1"/></clusternodes></cluster>'
 
 
-def test_a_failure_is_told_and_the_next_look_follows(tmp_path) -> None:
+def test_a_failure_is_reported_and_the_next_look_follows(tmp_path) -> None:
     ended, said = threading.Event(), []
 
     def complain(text):
@@ -38,7 +38,7 @@ def test_only_a_newer_file_that_can_be_used_is_kept(tmp_path) -> None:
     assert Path(paths.cluster_conf).read_text() == CONF.format(4)
 
 
-def test_the_file_in_force_wins_against_one_of_its_version_that_never_was(tmp_path) -> None:
+def test_the_active_file_wins_against_one_of_its_version_that_never_was(tmp_path) -> None:
     paths = boot_paths_under(str(tmp_path))
     Path(paths.cluster_conf).parent.mkdir(parents=True)
     refused = CONF.format(4).replace('"a"', '"b"')

@@ -242,7 +242,7 @@ def test_removal_does_not_warn_that_the_file_it_stores_is_only_in_ram(paths, tmp
     assert Path(paths.cluster_conf).read_text() == (tmp_path / "in-force").read_text() != CONF.format(4)
 
 
-def test_a_newer_file_is_brought_in_force_once(paths, tmp_path) -> None:
+def test_newer_file_is_activated_once(paths, tmp_path) -> None:
     Path(paths.cluster_conf).write_text(CONF.format(5))
     said = []
     assert (
@@ -253,7 +253,7 @@ def test_a_newer_file_is_brought_in_force_once(paths, tmp_path) -> None:
     assert (tmp_path / "in-force").read_text() == CONF.format(5)
 
 
-def test_an_edit_of_an_earlier_file_does_not_undo_what_came_in_force_since(paths, tmp_path) -> None:
+def test_an_edit_of_an_earlier_file_does_not_undo_what_became_active_since(paths, tmp_path) -> None:
     save_active_config(paths, CONF.format(4))
     Path(paths.cluster_conf).write_text(CONF.format(6))
     (tmp_path / "in-force").write_text(CONF.format(5))
@@ -272,7 +272,7 @@ def test_an_edit_with_the_same_version_is_refused_and_stays(paths) -> None:
     assert Path(paths.cluster_conf).read_text() == edited
 
 
-def test_an_edit_with_a_typing_error_is_told_and_stays(paths) -> None:
+def test_an_edit_with_a_typing_error_is_reported_and_stays(paths) -> None:
     save_active_config(paths, CONF.format(4))
     Path(paths.cluster_conf).write_text(edited := CONF.format(5).replace("</cluster>", "</clutser>"))
     with pytest.raises(ConfError, match="not well-formed"):

@@ -37,6 +37,6 @@ def test_a_second_boot_server_sends_changes_to_the_first(tmp_path) -> None:
     assert load_site(paths).image == 0
 
 
-def test_without_settings_the_way_to_them_is_told(tmp_path) -> None:
+def test_missing_settings_are_reported_with_a_remedy(tmp_path) -> None:
     with pytest.raises(ConfError, match="standfast boot init --network"):
         load_site(boot_paths_under(str(tmp_path)))

@@ -46,7 +46,7 @@ COMMANDS = (
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_busy_daemon_is_told_in_a_sentence(
+def test_busy_daemon_is_reported_in_a_sentence(
     command: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with tempfile.TemporaryDirectory(prefix="sf") as prefix:
@@ -70,7 +70,7 @@ def started(incarnation: int) -> DaemonReport:
     return replace(REPORT, incarnation=str(incarnation))
 
 
-def test_new_daemon_that_is_too_busy_to_say_what_runs_there_is_told() -> None:
+def test_new_daemon_that_is_too_busy_to_say_what_runs_there_is_reported() -> None:
     answers: Iterator[Answer] = iter((started(0), Acknowledged(), STATUS, started(1), BUSY))
     out, err = io.StringIO(), io.StringIO()
     assert (

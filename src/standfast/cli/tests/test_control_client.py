@@ -108,7 +108,7 @@ def test_missing_socket_is_no_daemon(place: Path) -> None:
     )
 
 
-def test_daemon_that_is_still_starting_is_told_from_none(place: Path) -> None:
+def test_daemon_that_is_still_starting_is_distinguished_from_none(place: Path) -> None:
     lock = take_lock(place.parent / "daemon.lock")
     try:
         assert f"the daemon, process {os.getpid()}, is still starting" in str(failure_of(place))
@@ -118,7 +118,7 @@ def test_daemon_that_is_still_starting_is_told_from_none(place: Path) -> None:
     assert "start this node with" in str(failure_of(place))
 
 
-def test_missing_folder_with_a_long_name_is_no_daemon(place: Path) -> None:
+def test_missing_directory_with_a_long_name_is_no_daemon(place: Path) -> None:
     assert failure_of(place / ("long-" * 30) / "control.sock").code == "daemon-down"
 
 
@@ -145,23 +145,23 @@ def test_denied_socket_says_who_may(place: Path) -> None:
     )
 
 
-def test_daemon_that_dies_before_the_answer_is_told(place: Path) -> None:
+def test_daemon_that_dies_before_the_answer_is_reported(place: Path) -> None:
     with serving(place, lambda call: []):
         error = failure_of(place)
     assert (error.code, get_os_error_text(error)) == ("daemon-died", "Connection reset by peer")
 
 
-def test_daemon_that_dies_within_the_answer_is_told(place: Path) -> None:
+def test_daemon_that_dies_within_the_answer_is_reported(place: Path) -> None:
     with serving(place, lambda call: [encode_answer(STATUS)[:100]]):
         assert failure_of(place).code == "daemon-died"
 
 
-def test_daemon_that_dies_after_progress_is_told(place: Path) -> None:
+def test_daemon_that_dies_after_progress_is_reported(place: Path) -> None:
     with serving(place, lambda call: [Progress("one")]):
         assert failure_of(place).code == "daemon-died"
 
 
-def test_daemon_that_does_not_answer_in_time_is_told(place: Path) -> None:
+def test_daemon_that_does_not_answer_in_time_is_reported(place: Path) -> None:
     with listening(place):
         error = failure_of(place, timeout_s=0.05)
     assert (error.code, get_os_error_text(error)) == ("daemon-timeout", None)
@@ -186,7 +186,7 @@ def test_daemon_that_trickles_does_not_prolong_the_time(place: Path) -> None:
     assert error.code == "daemon-timeout"
 
 
-def test_full_queue_of_connections_is_waited_for_and_then_told(place: Path) -> None:
+def test_full_queue_of_connections_is_waited_for_and_then_reported(place: Path) -> None:
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(place))
         listener.listen(0)
@@ -199,7 +199,7 @@ def test_full_queue_of_connections_is_waited_for_and_then_told(place: Path) -> N
     "said",
     [b"hello\n", b"{}\n", b'{"v":1,"answer":{"type":"nonsense"}}\n', b'{"v":1}\n', b"\xff\xfe\n", b"\n"],
 )
-def test_answer_that_is_not_ours_is_told(place: Path, said: bytes) -> None:
+def test_answer_that_is_not_ours_is_reported(place: Path, said: bytes) -> None:
     with serving(place, lambda call: [said]):
         error = failure_of(place)
     assert error.code == "not-our-protocol"

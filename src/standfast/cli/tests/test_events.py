@@ -60,7 +60,7 @@ def test_script_learns_how_a_service_is_configured() -> None:
     assert events.service_domain_info("mail") is None
 
 
-def test_file_that_is_not_valid_is_said(conf: Path) -> None:
+def test_file_that_is_not_valid_is_reported(conf: Path) -> None:
     conf.write_text("<cluster>")
     with pytest.raises(StandfastError, match="is not valid; see: standfast config check"):
         events.service_property("web", "recovery")

@@ -81,7 +81,7 @@ def test_plan_says_what_moves_without_an_interruption() -> None:
     assert out.splitlines()[-1] == "  vm:guest1  vapp1 -> vapp2, while it runs"
 
 
-def test_plan_tells_whom_it_interrupts_elsewhere_and_does_not_count_them() -> None:
+def test_plan_names_what_it_interrupts_elsewhere_and_does_not_count_them() -> None:
     text = "it is stopped until service:db runs again"
     plan = Moves((AWAY.moves[0], Move(service=MAIL, source="vapp2", target="vapp2", because=text)))
     _, out, _ = drained(Answers(plan, Objections(), STATUS), "-n", "VAPP1")
@@ -125,7 +125,7 @@ def test_plan_alone_does_nothing() -> None:
         (UnreachableError("/x: nobody", code="daemon-down"), "standfast node standby: /x: nobody\n"),
     ],
 )
-def test_drain_that_cannot_be_is_told(answer: Answer | BaseException, said: str) -> None:
+def test_drain_that_cannot_be_is_reported(answer: Answer | BaseException, said: str) -> None:
     assert drained(Answers(answer), "vapp1") == (1, "", said)
 
 

@@ -256,7 +256,7 @@ def test_reader_that_went_away_ends_the_command_silently(prefix: Path, argv: tup
     assert (process.returncode, err) == (141, "")
 
 
-def test_full_disk_is_said(prefix: Path) -> None:
+def test_full_disk_is_reported(prefix: Path) -> None:
     with Path("/dev/full").open("w", encoding="utf-8") as full:
         process = start(prefix, program("clustat", "-h"), stdout=full.fileno(), stderr=subprocess.PIPE)
         _, err = process.communicate(timeout=RUN_S_MAX)
@@ -308,7 +308,7 @@ def test_refresh_ends_at_a_signal_after_one_more_round(
     assert (process.returncode, out, err) == (0, "".join(first), "")
 
 
-def test_interrupted_operation_goes_on(
+def test_interrupted_operation_continues(
     prefix: Path, daemon: Callable[[Callable[[Call], Reply]], None]
 ) -> None:
     asked, ended = threading.Event(), threading.Event()

@@ -108,7 +108,7 @@ def render_above_verdict(answer: Status) -> tuple[int, str]:
     return exit_status, text.rpartition("\nCluster VMCluster: ")[0]
 
 
-def test_status_is_clustat_and_the_health_where_all_is_well() -> None:
+def test_status_of_a_healthy_cluster_is_clustat_and_the_health() -> None:
     health = "\nCluster VMCluster: healthy (2 of 2 nodes online, 1 of 1 services running)\n"
     assert run_status(STATUS) == (0, plain_clustat(STATUS) + health)
 
@@ -133,7 +133,7 @@ def test_status_adds_what_is_waited_for_and_why() -> None:
     )
 
 
-def test_status_tells_a_lock_and_services_that_are_frozen_partial_or_slow() -> None:
+def test_status_reports_a_lock_and_services_that_are_frozen_partial_or_slow() -> None:
     assert STATUS.services
     (http,) = STATUS.services
     services = (
@@ -257,7 +257,7 @@ def test_history_with_a_wrong_option_is_refused(argv: tuple[str, ...]) -> None:
         (Acknowledged(), "standfast report --events: unexpected answer Acknowledged\n"),
     ],
 )
-def test_history_that_is_not_given_is_told(answer: Answer | BaseException, text: str) -> None:
+def test_history_that_is_not_given_is_reported(answer: Answer | BaseException, text: str) -> None:
     err = io.StringIO()
     assert (
         dispatch_command("standfast report --events", [], io.StringIO(), err, ask=asking(answer), here=HERE),
@@ -272,7 +272,7 @@ def test_check_of_a_valid_file_with_warnings_exits_1(tmp_path: Path) -> None:
     assert (code, out.splitlines()[-1], err) == (1, "Configuration validates", "")
 
 
-def test_check_names_file_line_and_cure_and_exits_2(tmp_path: Path) -> None:
+def test_check_names_file_line_and_remedy_and_exits_2(tmp_path: Path) -> None:
     file = tmp_path / "cluster.conf"
     file.write_text(CONF.replace(' nodeid="2"', ""), encoding="utf-8")
     code, out, _ = run_word("config", "check", str(file))
@@ -330,7 +330,7 @@ def test_no_word_is_answered_with_the_list_and_exits_1() -> None:
     assert run_word() == (1, "", run_word("--help")[1])
 
 
-def test_unknown_word_is_told() -> None:
+def test_unknown_subcommand_is_reported() -> None:
     assert run_word("staus") == (
         2,
         "",
@@ -346,7 +346,7 @@ def test_version_is_printed() -> None:
     assert (code, out.startswith("standfast ")) == (0, True)
 
 
-def test_version_names_a_daemon_that_has_not_begun_anew_since_an_upgrade() -> None:
+def test_version_names_a_daemon_that_has_not_restarted_since_an_upgrade() -> None:
     report = DaemonReport(
         pid=7,
         engine="corosync",

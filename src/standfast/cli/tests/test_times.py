@@ -65,7 +65,7 @@ def test_end_of_a_day_is_its_last_moment_or_now() -> None:
 @pytest.mark.parametrize(
     "text", ["", "lately", "03", "3:1", "2026-12-22 22", "2 moons", "2026-02-30T10:00Z", "-2h", "٣:١٢"]
 )
-def test_what_is_no_time_is_told_with_examples(text) -> None:
+def test_invalid_time_is_refused_with_examples(text) -> None:
     with pytest.raises(TimeError, match="is not a valid time; write it as 03:12"):
         parse_past_time(text, NOW)
 
@@ -80,12 +80,12 @@ def test_what_is_no_time_is_told_with_examples(text) -> None:
         ("9999-12-31", "is in the future"),
     ],
 )
-def test_time_that_cannot_have_been_is_told(text, complaint) -> None:
+def test_impossible_time_is_refused(text, complaint) -> None:
     with pytest.raises(TimeError, match=complaint):
         parse_past_time(text, NOW)
 
 
-def test_hour_that_is_left_out_in_spring_is_told() -> None:
+def test_hour_skipped_by_daylight_saving_is_refused() -> None:
     morning = ms(2026, 3, 29, 9, 0)
     for text in ("02:30", "2026-03-29 02:30"):
         with pytest.raises(TimeError, match="this time was skipped on 2026-03-29"):

@@ -11,7 +11,7 @@ STORIES = scenarios(__file__)
 
 
 @pytest.mark.parametrize("path", STORIES, ids=lambda path: path.stem)
-def test_cluster_goes_as_the_story_tells(path: Path) -> None:
+def test_cluster_matches_its_scenario(path: Path) -> None:
     assert difference(path, ClusterStory) == ""
 
 

@@ -88,7 +88,7 @@ def synced(nodeid: NodeId) -> Session:
     return replace(session, synced=ALL, state=state(), quorate=True)
 
 
-def test_hello_that_was_overtaken_by_the_next_view_is_said_again_in_it() -> None:
+def test_hello_that_was_overtaken_by_the_next_view_is_resent_in_it() -> None:
     session, entries = entered(node(ONE), view(1, ALL, ALL), view(2, (ONE, TWO)))
 
     assert [type(entry) for entry in entries] == [Hello]
@@ -158,7 +158,7 @@ def test_resync_of_another_view_changes_nothing() -> None:
     assert (after.synced, after.snapshots) == (session.synced, session.snapshots)
 
 
-def test_of_two_ends_of_one_view_with_as_many_entries_only_one_goes_on() -> None:
+def test_of_two_ends_of_one_view_with_as_many_entries_only_one_continues() -> None:
     ours, theirs = state(wall_s=1), state(wall_s=2)
     later = view(2, ALL, (TWO,))
     two = build_hello(entered(replace(synced(TWO), state=theirs), later)[0])
@@ -187,7 +187,7 @@ def with_epochs(
     return heard(entered(own, later)[0], *hellos)
 
 
-def test_of_two_epochs_with_one_number_the_one_of_the_later_view_goes_on() -> None:
+def test_of_two_epochs_with_one_number_the_one_of_the_later_view_continues() -> None:
     session = with_epochs(
         {ONE: Epoch(number=2, view=3), TWO: Epoch(number=2, view=4)}, {THREE: Epoch(number=1)}
     )
@@ -211,7 +211,7 @@ def test_epoch_with_the_higher_number_is_given_up_where_one_of_a_later_view_is_r
     assert session.synced == ()
 
 
-def test_epoch_of_engines_that_began_anew_with_lower_ids_goes_on() -> None:
+def test_epoch_of_engines_that_restarted_with_lower_ids_continues() -> None:
     anew = Epoch(number=3, view=1)
     session = with_epochs({ONE: Epoch(number=2, view=7), TWO: anew, THREE: anew}, {})
 
@@ -234,7 +234,7 @@ def test_with_an_arbiter_an_epoch_is_given_up_where_a_later_one_is_remembered(re
     assert with_epochs(held, {TWO: Epoch(number=2, view=3)}, with_arbiter(CLUSTER)).synced == (ONE,)
 
 
-def test_with_an_arbiter_one_of_three_goes_on_where_nobody_else_remembers_anything() -> None:
+def test_with_an_arbiter_one_of_three_continues_where_nobody_else_remembers_anything() -> None:
     held = {ONE: Epoch(number=2, view=3)}
 
     assert with_epochs(held, {}, with_arbiter(CLUSTER)).synced == (ONE,)

@@ -151,7 +151,7 @@ def test_coordinator_that_has_just_decided_has_nothing_new_to_say_in_the_end(
     assert decided(state, 0) is state
 
 
-def test_equal_states_have_equal_fingerprints_and_a_part_that_differs_is_told() -> None:
+def test_equal_states_have_equal_fingerprints_and_a_part_that_differs_is_reported() -> None:
     other = replace(START, epoch=START.epoch + 1)
     assert digest(START) == digest(replace(START))
     assert digest(START) != digest(other)

@@ -102,7 +102,7 @@ def test_node_whose_device_fails_keeps_its_services_down() -> None:
     assert told(replace(state, fence=seen_by_one), 1) == [("web", "node2", "")]
 
 
-def test_node_that_a_person_has_to_switch_off_is_said_to_wait_for_him() -> None:
+def test_node_that_a_person_has_to_switch_off_is_reported_to_wait_for_him() -> None:
     state = with_device(known_after("service web", "begin"), "fence_manual")
     ((_, target, because),) = told(state, 1)
     assert (target, because.endswith("standfast fence confirm node1")) == (None, True)
@@ -122,7 +122,7 @@ def test_board_without_power_is_named_beside_the_fates() -> None:
     assert "node1 loses all power" in failure.text
 
 
-def test_of_two_nodes_that_lose_each_other_the_one_with_services_goes_on() -> None:
+def test_of_two_nodes_that_lose_each_other_the_one_with_services_continues() -> None:
     commands = ("two_node", "service web", "begin 1 2")
     state = known_after(*commands)
     pair = tuple(node for node in state.config.nodes if node.nodeid != NodeId(3))

@@ -57,7 +57,7 @@ BOUND = ("domain only 1:1", "service db domain=only", "service web depend=db", "
         ("ask -r web by=1 on=3", relocated("web", 3)),
     ],
 )
-def test_what_is_said_is_what_is_done(
+def test_plan_matches_what_is_done(
     story: tuple[str, ...], command: str, request_: DrainRequest | ServiceRequest
 ) -> None:
     state, after = known_after(*story), known_after(*story, command)
@@ -106,7 +106,7 @@ def test_what_is_frozen_or_locked_is_said_to_stay() -> None:
     assert "standfast service unlock" in locked.because
 
 
-def test_lock_is_not_said_to_prevent_a_stop() -> None:
+def test_lock_is_not_reported_to_prevent_a_stop() -> None:
     story = ("service web", "begin", "lock by=1")
     request = replace(relocated("web"), operation=Operation.DISABLE)
     (move,) = forecast_moves(known_after(*story), request).moves

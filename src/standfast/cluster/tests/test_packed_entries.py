@@ -48,7 +48,7 @@ def test_what_cannot_be_compressed_enough_is_not_sent() -> None:
 
 
 @pytest.mark.parametrize("packed", [b"no zlib", zlib.compress(encode(LONG))[:-9], zlib.compress(b"[]")])
-def test_what_nobody_can_have_packed_is_unreadable(packed: bytes) -> None:
+def test_malformed_packed_data_is_unreadable(packed: bytes) -> None:
     with pytest.raises(UnreadableError):
         unpack_entry(barrier(packed))
 

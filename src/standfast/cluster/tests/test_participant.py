@@ -122,7 +122,7 @@ def test_quorum_flag_of_another_view_is_not_taken() -> None:
 
 
 @pytest.mark.parametrize("fenced", [True, False])
-def test_end_of_an_attempt_that_nobody_makes_is_no_news(fenced: bool) -> None:
+def test_end_of_an_unknown_attempt_is_ignored(fenced: bool) -> None:
     _, effects = step(synced(), FenceAttemptEnded((TWO, 1, 1), fenced=fenced, text=""), 0, 0)
     assert effects == ()
 

@@ -72,7 +72,7 @@ def test_disable_that_is_still_stopping_the_service_is_kept():
 
 
 @pytest.mark.parametrize(("address", "renamed_to", "needs"), [(1, "service:new", 0), (2, "", 1)])
-def test_plan_tells_a_rename_from_a_replacement(address, renamed_to, needs):
+def test_plan_distinguishes_a_rename_from_a_replacement(address, renamed_to, needs):
     state = ConstrainedCluster(service("old", 1)).state
     request = ConfigRequest(id="plan", asked_by=1, document="", cluster=configure(service("new", address)))
     plan = build_config_plan(state, forecast_request(state, request, {}, {}), version=2)

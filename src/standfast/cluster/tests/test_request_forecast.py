@@ -95,14 +95,14 @@ def test_unit_that_is_added_while_a_node_is_offline_needs_a_force() -> None:
     assert list_losses(known_after(*story), "/a", unit) == []
 
 
-def test_service_that_cannot_start_without_another_one_is_said_to_stay_stopped() -> None:
+def test_service_that_cannot_start_without_another_one_is_reported_to_stay_stopped() -> None:
     story = ("service db", "service web depend=db depend_mode=soft", "begin", "ask -d db by=1")
     plan = planned(known_after(*story), "without=2")
     assert short(plan) == [("web", "stop", "node2", "")]
     assert plan.services[0].because == "db is not started"
 
 
-def test_many_new_services_are_told_in_one_sentence() -> None:
+def test_many_new_services_are_reported_in_one_sentence() -> None:
     state = known_after("service web", "begin")
     new = reduce(lambda conf, name: updated(conf, {"version": "2", "add": name}), "abcdefg", state.config)
     (need,) = build_config_plan(state, forecast_of(state, new), version=2).needs

@@ -86,5 +86,5 @@ def test_device_that_failed_when_it_was_needed_is_named_though_it_answers() -> N
 @pytest.mark.parametrize(
     ("seconds", "text"), [(0, "1 s"), (119, "119 s"), (120, "2 min"), (7200, "2 h"), (172_800, "2 days")]
 )
-def test_length_of_time_is_told_in_two_units_at_least(seconds: int, text: str) -> None:
+def test_length_of_time_is_reported_in_two_units_at_least(seconds: int, text: str) -> None:
     assert format_rough_duration(seconds) == text

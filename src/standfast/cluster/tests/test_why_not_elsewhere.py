@@ -78,7 +78,7 @@ def test_each_other_node_has_its_reason(story: tuple[str, ...], said: dict[str, 
     assert {place.node: place.because for place in explain_other_nodes(state, WEB, state.now_ms)} == said
 
 
-def test_service_that_nobody_knows_is_nowhere_for_no_reason() -> None:
+def test_unknown_service_has_no_location_and_no_reason() -> None:
     state = known_after(*TWO)
     assert explain_other_nodes(state, ServiceName("ftp"), state.now_ms) == ()
 

@@ -67,7 +67,7 @@ def test_file_that_fits_the_machine_has_no_findings() -> None:
         ),
     ],
 )
-def test_service_that_cannot_be_as_written_is_told(rm: str, words: str) -> None:
+def test_service_that_cannot_be_as_written_is_reported(rm: str, words: str) -> None:
     found = findings(rm)
     assert any(words in line and line.startswith("f:4:") for line in found), found
     assert "b0gus" not in "".join(found)
@@ -87,7 +87,7 @@ def test_service_that_cannot_be_as_written_is_told(rm: str, words: str) -> None:
         ('agent="fence_apc" password_file="x"', "", "is not an absolute path"),
     ],
 )  # fmt: skip
-def test_fence_device_that_fails_when_it_is_needed_is_told(device: str, step: str, words: str) -> None:
+def test_fence_device_that_fails_when_it_is_needed_is_reported(device: str, step: str, words: str) -> None:
     found = findings('<service name="s"><ip address="10.1.4.150"/></service>', device=device, step=step)
     assert len([line for line in found if words in line]) == 1, found
 
@@ -102,7 +102,7 @@ def test_fence_device_that_fails_when_it_is_needed_is_told(device: str, step: st
          "f:3:42: warning: fence device d: fence_apc does not support socket"),
     ],
 )  # fmt: skip
-def test_word_that_a_fence_agent_does_not_take_is_told(device: str, step: str, words: str) -> None:
+def test_word_that_a_fence_agent_does_not_take_is_reported(device: str, step: str, words: str) -> None:
     found = findings(device=device, step=step)
     assert [line.startswith(words) for line in found] == [True], found
 
@@ -116,7 +116,7 @@ def test_agent_that_says_nothing_of_itself_may_take_anything() -> None:
     assert findings(device='agent="fence_ipmilan" ip="p" colour="red"') == []
 
 
-def test_second_resource_of_one_program_is_told_to_be_left_out() -> None:
+def test_second_resource_of_one_program_is_reported_to_be_left_out() -> None:
     machine = MachineFacts(unique={"script": frozenset({"file"})})
     first = '<service name="s"><script name="x" file="/x"/></service>'
     second = '<service name="t"><script name="y" file="/x"/></service>'
@@ -132,7 +132,7 @@ def test_second_resource_of_one_program_is_told_to_be_left_out() -> None:
     assert [line.split(":")[1] for line in findings(f"{first}\n{shared}", machine=machine)] == ["4"]
 
 
-def test_password_from_a_file_or_a_script_is_well() -> None:
+def test_password_from_a_file_or_a_script_is_accepted() -> None:
     device = 'agent="fence_apc" ip="p" login="x" port="1"'
     assert findings(device=f'{device} passwd_script="get-password pdu"') == []
     assert findings(device=f'{device} password_file="/etc/cluster/pdu"') == []
@@ -143,7 +143,7 @@ def test_networks_of_a_machine_outside_the_cluster_say_nothing() -> None:
     assert findings('<service name="s"><ip address="10.1.4.150"/></service>', machine=stranger) == []
 
 
-def test_address_with_another_netmask_than_the_nodes_network_is_told() -> None:
+def test_address_with_another_netmask_than_the_nodes_network_is_reported() -> None:
     def said(address: str) -> list[str]:
         return findings(f'<service name="s"><ip address="{address}"/></service>')
 

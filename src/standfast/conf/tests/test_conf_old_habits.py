@@ -143,7 +143,7 @@ def test_blank_in_a_node_s_name_is_named(name: str, sign: str, place: str) -> No
 
 
 @pytest.mark.parametrize("sign", ["\u200b", "&#x200b;"])
-def test_sign_that_nobody_sees_is_told_in_any_value_but_a_password(sign: str) -> None:
+def test_invisible_character_is_reported_in_any_value_but_a_password(sign: str) -> None:
     assert lines(service(f'<ip address="10.1.4.150{sign}"/>'))[0].endswith(
         "ip/@address contains a zero width space (U+200B), which is invisible; retype the value [I121]"
     )
@@ -151,7 +151,7 @@ def test_sign_that_nobody_sees_is_told_in_any_value_but_a_password(sign: str) ->
     assert lines(secret) == []
 
 
-def test_element_beside_its_section_is_told_where_it_belongs() -> None:
+def test_element_beside_its_section_is_reported_where_it_belongs() -> None:
     text = '<cluster name="c" config_version="1">\n<clusternode name="a" nodeid="1"/>\n</cluster>'
     assert lines(text) == [
         "f:1:1: error: no clusternodes [I13]",
@@ -165,13 +165,13 @@ def test_cluster_that_pacemaker_ran_is_recognised() -> None:
 
 
 @pytest.mark.parametrize(("kind", "is_told"), [("gfs", True), ("GFS2", True), ("ocfs2", False)])
-def test_file_system_that_needs_a_lock_manager_is_told(kind: str, is_told: bool) -> None:
+def test_file_system_that_needs_a_lock_manager_is_reported(kind: str, is_told: bool) -> None:
     found = lines(service(f'<clusterfs name="g" device="/dev/g" mountpoint="/g" fstype="{kind}"/>'))
     assert [line for line in found if "lock manager" in line] == found
     assert bool(found) == is_told
 
 
-def test_cluster_of_one_node_needs_nobody_who_fences_it() -> None:
+def test_cluster_of_one_node_needs_no_fence_device() -> None:
     assert lines(cluster(names=("a",), agent="fence_manual")) == []
     assert lines(cluster(names=("a",)).replace(FENCE, "")) == []
 

@@ -105,7 +105,7 @@ def findings(rm: str) -> list[str]:
         ),
     ],
 )
-def test_what_cannot_come_true_is_told_once(rm: str, said: list[str]) -> None:
+def test_unsatisfiable_rule_is_reported_once(rm: str, said: list[str]) -> None:
     assert findings(rm) == said
 
 

@@ -111,7 +111,7 @@ def test_disk_has_one_file_system_whatever_its_name(first: str, second: str, sai
         ),
     ],
 )
-def test_folder_has_one_file_system(first: str, second: str, said: list[str]) -> None:
+def test_directory_has_one_file_system(first: str, second: str, said: list[str]) -> None:
     assert findings(services(first, second)) == said
 
 

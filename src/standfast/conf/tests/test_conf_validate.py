@@ -300,7 +300,7 @@ def test_file_of_the_founding_document_is_told_only_what_that_says_itself() -> N
         ),
     ],
 )
-def test_fault_is_told_with_its_line(text: str, expected: str) -> None:
+def test_fault_is_reported_with_its_line(text: str, expected: str) -> None:
     assert expected in lines(text)
     assert (load("f", text.encode()).cluster is None) == (": error: " in expected)
 
@@ -325,7 +325,7 @@ def test_fault_is_told_with_its_line(text: str, expected: str) -> None:
         ),
     ],
 )
-def test_fault_of_a_two_node_cluster_is_told(text: str, expected: str) -> None:
+def test_fault_of_a_two_node_cluster_is_reported(text: str, expected: str) -> None:
     assert expected in lines(text)
 
 

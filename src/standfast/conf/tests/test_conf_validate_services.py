@@ -139,7 +139,7 @@ from standfast.resources.builtin import BUILTIN_AGENTS
         ),
     ],
 )
-def test_fault_of_a_service_is_told_with_its_line(text: str, expected: str) -> None:
+def test_fault_of_a_service_is_reported_with_its_line(text: str, expected: str) -> None:
     assert expected in lines(text)
     assert (load("f", text.encode()).cluster is None) == (": error: " in expected)
 
@@ -150,7 +150,7 @@ def test_time_limits_of_agents_are_acted_upon_and_so_not_warned_of() -> None:
     )
 
 
-def test_resource_without_an_agent_on_the_node_is_told_where_agents_are_known() -> None:
+def test_resource_without_an_agent_on_the_node_is_reported_where_agents_are_known() -> None:
     text = service('<fs name="x" mountpoint="/x" device="/d"/>')
     assert load("f", text.encode()).findings == load("f", text.encode(), agents={"fs"}).findings == ()
     found = (

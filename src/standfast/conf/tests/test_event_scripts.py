@@ -49,6 +49,6 @@ def test_scripts_come_by_priority_and_then_as_written() -> None:
         ('<event name="a" file="/usr/share/cluster/my.sl"/>', "is an S-Lang script and is not run"),
     ],
 )
-def test_event_without_effect_is_left_out_and_said(element: str, text: str) -> None:
+def test_event_without_effect_is_left_out_and_reported(element: str, text: str) -> None:
     found, (why,) = events(element)
     assert (found, text in (why or "")) == ((), True)

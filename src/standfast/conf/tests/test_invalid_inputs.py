@@ -140,7 +140,7 @@ def test_no_row_of_the_table_is_forgotten() -> None:
 
 
 @pytest.mark.parametrize(("code", "text", "level", "words"), TABLE)
-def test_invalid_input_is_told_as_the_table_says(code: str, text: str, level: str, words: str) -> None:
+def test_invalid_input_is_reported_as_the_table_says(code: str, text: str, level: str, words: str) -> None:
     loaded = load("f", text.encode())
     assert (code, level, words) in {(one.code, str(one.level), one.text) for one in loaded.findings}
     assert (loaded.cluster is None) == (level != "W")
@@ -164,7 +164,7 @@ def test_host_that_is_no_node_has_no_entry() -> None:
         (("10.0.0.1", "127.0.1.1"), "b resolves to 127.0.1.1; fix /etc/hosts"),
     ],
 )  # fmt: skip
-def test_address_that_others_cannot_reach_is_told(addresses: tuple[str, str], words: str) -> None:
+def test_address_that_others_cannot_reach_is_reported(addresses: tuple[str, str], words: str) -> None:
     found = check_addresses(
         running(cluster(nodes=PAIR)), {NodeId(i + 1): (one,) for i, one in enumerate(addresses)}
     )
@@ -182,7 +182,7 @@ def test_address_that_others_cannot_reach_is_told(addresses: tuple[str, str], wo
         ("I67", cluster(nodes=PAIR).replace('version="1"', 'version="2"', 1), "node c is a member; stop it first"),
     ],
 )  # fmt: skip
-def test_update_that_cannot_be_is_told_as_the_table_says(code: str, new: str, words: str) -> None:
+def test_update_that_cannot_be_is_reported_as_the_table_says(code: str, new: str, words: str) -> None:
     found = check_update(running(cluster()), running(new), {NodeId(3)})
     assert (code, words) in {(one.code, one.text) for one in found}
 

@@ -60,7 +60,7 @@ def told(*steps: tuple[int, ClusterPicture]) -> list[tuple[int, str, bool]]:
 FAILED = (Severity.DOWN, "web", "web has failed")
 
 
-def test_problem_is_told_once_though_its_words_change_and_again_when_it_is_over() -> None:
+def test_problem_is_reported_once_though_its_words_change_and_again_when_it_is_over() -> None:
     later = (Severity.DOWN, "web", "web has failed for 12 s")
     steps = ((0, votus(FAILED)), (12, votus(later)), (60, votus(FAILED)), (65, votus()), (80, votus()))
     assert told(*steps) == [(12, "web has failed for 12 s", False), (80, "web has failed", True)]
@@ -80,16 +80,16 @@ def test_worry_that_stands_for_days_hides_no_other() -> None:
     assert told(*steps) == [(20, releases, False), (60, disk, False)]
 
 
-def test_short_problem_is_not_told() -> None:
+def test_short_problem_is_not_reported() -> None:
     assert told((0, votus(FAILED)), (5, votus()), (20, votus()), (40, votus())) == []
 
 
-def test_end_that_does_not_last_is_not_told() -> None:
+def test_end_that_does_not_last_is_not_reported() -> None:
     steps = ((0, votus(FAILED)), (10, votus(FAILED)), (15, votus()), (20, votus(FAILED)), (50, votus(FAILED)))
     assert told(*steps) == [(10, "web has failed", False)]
 
 
-def test_hints_wake_nobody() -> None:
+def test_hints_send_no_alert() -> None:
     hint = votus((Severity.HINT, "web", "web is switched off"))
     assert told((0, hint), (60, hint)) == []
 
@@ -115,7 +115,7 @@ def test_problems_in_one_place_begin_and_end_separately() -> None:
     assert told(*steps) == [(10, "a down", False), (20, "b down", False), (30, "a down", True)]
 
 
-def test_outage_is_told_again_when_it_spreads_but_not_when_it_shrinks() -> None:
+def test_outage_is_reported_again_when_it_spreads_but_not_when_it_shrinks() -> None:
     one, both = having(outage("disk", "a")), having(outage("disk", "a", "b"))
     steps = ((0, one), (10, one), (20, both), (30, one), (40, both))
     assert told(*steps) == [(10, "a down", False), (20, "a b down", False)]
@@ -161,7 +161,7 @@ def received() -> Iterator[tuple[str, list[dict[str, object]]]]:
         thread.join()
 
 
-def test_hooks_are_told_and_one_that_fails_says_why(
+def test_hooks_are_notified_and_one_that_fails_says_why(
     tmp_path: Path, received: tuple[str, list[dict[str, object]]]
 ) -> None:
     address, found = received

@@ -125,7 +125,7 @@ def test_worst_comes_first() -> None:
     ]
 
 
-def test_last_vote_before_the_loss_of_quorum_is_told() -> None:
+def test_last_vote_before_the_loss_of_quorum_is_reported() -> None:
     said = status(nodes=(node("a", 1), node("b", 2), node("c", 3, online=False)))
     assert said.election is not None
     said = replace(said, election=replace(said.election, total_votes=2))

@@ -28,7 +28,7 @@ def counted(*, quorate: bool) -> RingVotes:
 WON, LOST = counted(quorate=True), counted(quorate=False)
 
 
-def test_each_view_has_its_flag_and_it_is_told_once() -> None:
+def test_each_view_has_its_flag_and_it_is_reported_once() -> None:
     flag = QuorumFlag()
     assert flag.evaluate_change(view(1), WON, 0) == Quorum(1, quorate=True, attainable=True)
     assert flag.evaluate_change(view(1), WON, 0) is None

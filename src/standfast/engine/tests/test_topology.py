@@ -115,7 +115,7 @@ def test_a_second_daemon_is_refused_until_the_first_is_gone() -> None:
     assert topology.is_attached(ONE)
 
 
-def test_healing_mends_one_link_or_all() -> None:
+def test_healing_repairs_one_link_or_all() -> None:
     topology = running(ONE, TWO, THREE)
     topology.cut(ONE, TWO)
     topology.cut(ONE, THREE)

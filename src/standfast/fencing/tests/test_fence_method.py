@@ -156,7 +156,7 @@ def test_method_that_cuts_nothing_is_refused(steps: tuple[FenceStep, ...], words
     assert (cuts, words in objection) == ([], True)
 
 
-def test_older_keys_are_told_in_the_agents_words_and_unknown_ones_named() -> None:
+def test_older_keys_are_translated_for_the_agent_and_unknown_ones_named() -> None:
     known = metadata("off", ipaddr="string", port="string", secure="boolean", **{"power-wait": "second"})
     given = (
         ("hostname", "pdu"),
@@ -196,7 +196,7 @@ def test_older_name_goes_before_the_plain_one(given: str, name: str) -> None:
 
 
 @pytest.mark.parametrize(("default", "kept"), [("1", True), ("True", True), ("0", False), (None, False)])
-def test_false_is_told_where_the_agent_would_take_the_flag_for_set(
+def test_false_is_passed_where_the_agent_would_take_the_flag_for_set(
     default: str | None, *, kept: bool
 ) -> None:
     flag = AgentParameter(name="lanplus", content="boolean", default=default)
@@ -204,7 +204,7 @@ def test_false_is_told_where_the_agent_would_take_the_flag_for_set(
     assert found.arguments == ((("lanplus", "0"),) if kept else ())
 
 
-def test_flag_that_is_set_is_told() -> None:
+def test_flag_that_is_set_is_passed() -> None:
     assert translate_arguments((("secure", "1"),), metadata(secure="boolean")).arguments == (("secure", "1"),)
 
 

@@ -52,7 +52,7 @@ def test_both_supplies_are_off_at_one_moment_before_any_is_given_back() -> None:
     assert (ending, told) == (MethodOutcome(), ["", "", "", ""])
 
 
-def test_power_that_is_not_given_back_is_told_and_is_no_failure() -> None:
+def test_power_that_is_not_given_back_is_reported_and_is_no_failure() -> None:
     _, ending, told = carried_out("a", [DONE, DONE, OFF, SILENT])
     assert ending == MethodOutcome(extra="; but it could not be powered on again: no answer")
     assert told == ["", "no answer"]

@@ -238,7 +238,7 @@ def test_history_is_bounded_and_the_deadline_is_the_earliest_hold(life: list[tup
     assert len(domain.history) <= results.HISTORY_MAX
 
 
-def test_only_the_last_fencings_are_told_in_full() -> None:
+def test_only_the_last_fencings_are_reported_in_full() -> None:
     run = AgentRun(method=0, step=0, device="pdu", result=Result.SUCCESS)
     domain = FenceDomain()
     for now_ms in range(results.DETAILED_HISTORY_MAX + 2):

@@ -130,7 +130,7 @@ def test_a_cluster_conf_that_cannot_be_read_is_refused(tmp_path: Path) -> None:
         build_lab_layout(wanted(tmp_path, config=tmp_path / "absent.conf"))
 
 
-def test_the_default_folder_is_root_s_or_the_user_s_own(tmp_path: Path) -> None:
+def test_the_default_directory_is_root_s_or_the_user_s_own(tmp_path: Path) -> None:
     assert default_directory({}, 0) == Path("/run/standfast-lab")
     assert default_directory({"XDG_RUNTIME_DIR": str(tmp_path)}, 1000) == tmp_path / "standfast-lab"
     assert default_directory({"XDG_RUNTIME_DIR": str(tmp_path / "absent")}, 1000) == Path(

@@ -39,7 +39,7 @@ def test_who_told_what_each_attempt_and_where_the_time_went() -> None:
     ]
 
 
-def test_fencing_that_goes_on_is_told_until_now() -> None:
+def test_fencing_that_continues_is_told_until_now() -> None:
     found = find_last_fencing(SPLIT[:6], "vapp1", NODES, START_MS + 60_000)
     assert found is not None
     assert (found.ended_ms, found.attempts[0].ended_ms) == (None, None)

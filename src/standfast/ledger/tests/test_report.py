@@ -45,7 +45,7 @@ def test_fencing_has_all_attempts() -> None:
     assert [step.text for step in one.attempts] == ["attempt 1 by vapp2 failed: no answer"]
 
 
-def test_what_operators_asked_is_told_with_the_command() -> None:
+def test_what_operators_asked_is_reported_with_the_command() -> None:
     (deed,) = page().deeds
     assert (deed.operator, deed.command) == ("anna from 10.1.4.9", "clusvcadm -r db -m vapp1")
 

@@ -14,7 +14,7 @@ from standfast.linux.tcp_sockets import (
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "0.0.0.0"])
-def test_waiting_and_accepted_connections_are_told_apart(host: str) -> None:
+def test_waiting_and_accepted_connections_are_distinguished(host: str) -> None:
     with socket.create_server((host, 0)) as server, open_socket_table(os.getpid()) as kernel:
         address = "127.0.0.1", server.getsockname()[1]
         with (

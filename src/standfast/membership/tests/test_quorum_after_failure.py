@@ -51,13 +51,13 @@ def goes_on(
         (5, "12", "2", LAST_MAN, False),
     ],
 )
-def test_part_goes_on_where_the_rules_give_it_quorum(
+def test_part_continues_where_the_rules_give_it_quorum(
     nodes: int, present: str, left: str, messaging: Messaging | None, expected: bool
 ) -> None:
     assert goes_on(nodes, present, left, messaging) is expected
 
 
-def test_without_its_device_a_half_does_not_go_on() -> None:
+def test_without_its_device_a_half_does_not_continue() -> None:
     assert goes_on(4, "1234", "1234", FFSPLIT, has_device=False)
     assert not goes_on(4, "1234", "12", FFSPLIT, has_device=False)
     assert goes_on(3, "123", "123", LMS, has_device=False)

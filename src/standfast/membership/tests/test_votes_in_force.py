@@ -105,7 +105,7 @@ def test_one_node_in_two_node_mode_is_a_majority() -> None:
         Messaging(last_man_standing=True, wait_for_all=True),
     ],
 )
-def test_one_node_that_an_arbiter_lets_go_on_is_a_majority(messaging: Messaging) -> None:
+def test_one_node_that_an_arbiter_lets_continue_is_a_majority(messaging: Messaging) -> None:
     nodes = tuple(ClusterNode(name=f"vapp{n}", nodeid=n) for n in NODES[:2])
     cluster = Cluster(name="c", config_version=1, nodes=nodes)
     alone = folded(MembersChanged(NODES[:1]), table=build_vote_table(replace(cluster, messaging=messaging)))

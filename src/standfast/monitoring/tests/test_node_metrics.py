@@ -54,7 +54,7 @@ def checks(*proofs: Proof) -> FenceReport:
     )  # fmt: skip
 
 
-def test_dead_daemon_is_told_and_nothing_of_its_cluster() -> None:
+def test_dead_daemon_is_reported_and_nothing_of_its_cluster() -> None:
     assert figures(render_node_metrics(DEAD, compute_history_statistics(night()), START_MS)) == {
         "standfast_daemon_up": 0,
         'standfast_daemon_state{state="running"}': 0,
@@ -149,7 +149,7 @@ def test_promtool_finds_no_fault_whatever_a_service_is_called() -> None:
     assert (done.returncode, done.stdout, done.stderr) == (0, b"", b"")
 
 
-def test_ledger_that_is_unchanged_is_read_once(tmp_path: Path) -> None:
+def test_event_log_that_is_unchanged_is_read_once(tmp_path: Path) -> None:
     readings: list[int] = []
     digest = LedgerSummaryCache(
         str(tmp_path), DAY_MS, lambda lines, _: readings.append(len(lines)) or len(lines)
@@ -179,6 +179,6 @@ def test_service_that_has_run_for_months_is_interrupted_from_the_death_of_its_no
     assert found['standfast_service_interrupted_seconds{service="service:db",window="30d"}'] == 12
 
 
-def test_oldest_days_of_a_very_long_ledger_are_left_out() -> None:
+def test_oldest_days_of_a_very_long_event_log_are_left_out() -> None:
     half = BYTES_MAX // 2
     assert find_first_day_within_limit(((1, 1, 1), (2, 1, half), (3, 1, half), (4, 1, 3 * half))) == 2

@@ -189,7 +189,7 @@ def test_lack_of_quorum_is_not_over_because_the_daemon_has_died() -> None:
     assert [at_s for at_s, _ in told((0, look(quorate=False)), (20, DEAD))] == [10]
 
 
-def test_fencing_and_short_interruptions_are_told_once_and_a_relocation_is_not() -> None:
+def test_fencing_and_short_interruptions_are_reported_once_and_a_relocation_is_not() -> None:
     assert told((0, look(STARTED)), (60, look(STARTED)), ledger=night()) == [
         (42, ("event: vapp1 was fenced (method single, agent fence_ipmilan); cause: vapp1 was lost: its machine does not "
               "answer; as a result, db was down for 12.0 s and started again on vapp2")),

@@ -108,7 +108,7 @@ def test_output_file_of_a_resource_is_emptied_when_it_has_grown(notes: Path, tmp
     assert (done.output, file.read_text()) == ("hello\n", "hello\n")
 
 
-def test_server_that_an_agent_leaves_running_does_not_delay_its_end_and_can_go_on_writing(
+def test_server_that_an_agent_leaves_running_does_not_delay_its_end_and_can_continue_writing(
     notes: Path, tmp_path: Path
 ) -> None:
     file, mark = tmp_path / "output", tmp_path / "mark"

@@ -206,7 +206,7 @@ def test_program_that_is_no_fence_agent_fences_nobody(bench: Bench) -> None:
     assert '"true" is not a fence agent' in told.text
 
 
-def test_agent_that_may_not_be_executed_is_told_from_one_that_is_not_there(bench: Bench) -> None:
+def test_agent_that_may_not_be_executed_is_distinguished_from_one_that_is_not_there(bench: Bench) -> None:
     (bench.folder / "fence_note").chmod(0o644)
     told = ended(bench.fence(state_with(method("power", "good"))))
     assert f"is not executable; run: chmod 755 {bench.folder}/fence_note" in told.text
@@ -271,7 +271,7 @@ def test_node_without_a_state_fences_nobody(bench: Bench) -> None:
     assert not ended(bench.fence(None)).fenced
 
 
-def test_cancelled_attempt_tells_nothing(bench: Bench) -> None:
+def test_cancelled_attempt_reports_nothing(bench: Bench) -> None:
     told = bench.fence(
         state_with(method("power", "good")), meanwhile=lambda attempts: attempts.cancel(ATTEMPT)
     )

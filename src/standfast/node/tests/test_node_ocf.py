@@ -190,7 +190,7 @@ def test_deeper_checks_run_only_where_the_file_asks_for_them(tmp_path: Path) -> 
     with_lamp(tmp_path / "deep", deep, '<action name="monitor" depth="10"/>')
 
 
-def test_degraded_resource_works_and_is_told_once(tmp_path: Path) -> None:
+def test_degraded_resource_works_and_is_reported_once(tmp_path: Path) -> None:
     async def work(lamp: Lamp) -> None:
         lamp.ends("monitor", 190)
         assert (await lamp.check()).ok

@@ -137,7 +137,7 @@ def test_services_whose_long_names_begin_alike_are_kept_apart(tmp_path: Path) ->
     assert {name for name, _ in store.load()} == {one}
 
 
-def test_no_services_name_leads_out_of_its_folder() -> None:
+def test_no_services_name_leads_out_of_its_directory() -> None:
     assert "/" not in quote_file_name(WEB)
 
 
@@ -186,7 +186,7 @@ def test_what_somebody_has_to_look_at_soon_is_a_warning_in_the_log(
     assert [record.levelname for record in caplog.records] == ["WARNING"]
 
 
-def test_history_that_cannot_be_written_is_told_once_and_still_remembered(
+def test_history_that_cannot_be_written_is_reported_once_and_still_remembered(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     history = NodeHistory(tmp_path / "missing" / "history.log")

@@ -34,7 +34,7 @@ with asyncio.Runner(loop_factory=lambda: asyncio.SelectorEventLoop(StallDetectin
 """
 
 
-def test_standstill_is_told_before_any_event_that_waited() -> None:
+def test_standstill_is_reported_before_any_event_that_waited() -> None:
     with subprocess.Popen(
         [sys.executable, "-c", STOPPED], stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as child:

@@ -146,7 +146,7 @@ def test_frozen_service_is_adopted_as_the_operator_has_it(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize("runs", [True, False])
-def test_service_with_a_damaged_note_goes_on_or_is_stopped(tmp_path: Path, runs: bool) -> None:
+def test_service_with_a_damaged_note_continues_or_is_stopped(tmp_path: Path, runs: bool) -> None:
     left = Left(tmp_path, "web")
     if runs:
         Path(f"{left.scripts['web']}.runs").touch()

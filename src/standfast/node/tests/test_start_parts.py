@@ -106,7 +106,7 @@ def test_services_are_counted_by_what_becomes_of_them() -> None:
     assert format_service_summary(replace(STATUS, services=some[3:]), "vapp1") == "0 of 1 run here"
 
 
-def test_votes_are_said_with_those_that_are_needed() -> None:
+def test_votes_are_reported_with_those_that_are_needed() -> None:
     election = Election(
         generation=1,
         joining=False,
@@ -226,7 +226,7 @@ def test_failed_reload_quotes_systemctl(tmp_path: Path) -> None:
         manager.reload_units()
 
 
-def test_unit_that_fails_is_told_with_the_managers_words(tmp_path: Path) -> None:
+def test_unit_that_fails_is_reported_with_the_managers_words(tmp_path: Path) -> None:
     manager = systemctl(tmp_path, 'echo "Job for it failed." >&2; exit 1\n')
     with pytest.raises(
         EngineError, match=r"systemctl start a\.service failed: Job for it failed\.; see: journalctl"

@@ -77,7 +77,7 @@ def test_state_at_a_time_looks_as_status_showed_it() -> None:
     assert out.split("service:web")[1].split()[:2] == ["vapp2", "started"]
 
 
-def test_time_outside_of_the_record_is_told_and_the_nearest_state_shown() -> None:
+def test_time_outside_of_the_record_is_reported_and_the_nearest_state_shown() -> None:
     status, out, err = replay(LOST, "--at", "2031-01-01T00:00:00+00:00")
 
     assert status == 0
@@ -139,7 +139,7 @@ def test_other_votes_are_seen_when_their_node_is_lost(conf: Path) -> None:
     }
 
 
-def test_quorum_device_is_not_reckoned_and_that_is_told(conf: Path) -> None:
+def test_quorum_device_is_not_reckoned_and_that_is_reported(conf: Path) -> None:
     edit(conf, "<cman/>", '<cman/><quorumd model="net" host="10.1.4.9"/>')
 
     _, out, _ = replay(LOST, "--conf", conf)
@@ -151,7 +151,7 @@ def test_quorum_device_is_not_reckoned_and_that_is_told(conf: Path) -> None:
     )
 
 
-def test_what_is_not_compared_is_told(conf: Path) -> None:
+def test_what_is_not_compared_is_reported(conf: Path) -> None:
     edit(conf, "<service ", '<service name="new"/><service ')
 
     _, out, _ = replay(LOST, "--conf", conf)
@@ -220,7 +220,7 @@ def test_copy_never_replaces_a_file(tmp_path: Path) -> None:
     assert (tmp_path / "copy").read_text() == "mine"
 
 
-def test_record_that_leads_to_another_state_is_told(tmp_path: Path) -> None:
+def test_record_that_leads_to_another_state_is_reported(tmp_path: Path) -> None:
     lines = gzip.decompress(LOST.read_bytes()).splitlines(keepends=True)
     gone = next(
         n
@@ -268,14 +268,14 @@ def test_what_is_no_time_is_named(option: tuple[str, str]) -> None:
     assert f'"{option[1]}" is not a valid time; use 20:31:07' in err
 
 
-def test_machine_without_a_record_and_a_missing_file_are_told(tmp_path: Path) -> None:
+def test_machine_without_a_record_and_a_missing_file_are_reported(tmp_path: Path) -> None:
     for arguments in ((), (tmp_path / "none",)):
         status, out, err = replay(*arguments, prefix=str(tmp_path))
         assert (status, out) == (1, "")
         assert err.endswith("No such file or directory; specify a recording or its directory\n")
 
 
-def test_file_that_is_no_record_is_told(tmp_path: Path) -> None:
+def test_file_that_is_no_record_is_reported(tmp_path: Path) -> None:
     (tmp_path / "notes").write_text("Monday: it rained\n")
 
     status, out, err = replay(tmp_path / "notes")

@@ -59,7 +59,7 @@ def test_timeout_is_told_to_the_agent_only_while_it_is_not_enforced() -> None:
     assert dict(build_agent_environment(_resource("fs"), START))["OCF_RESKEY_RGMANAGER_meta_timeout"] == "0"
 
 
-def test_timeout_of_an_action_that_the_agent_does_not_declare_is_told_as_0() -> None:
+def test_timeout_of_an_action_that_the_agent_does_not_declare_is_passed_as_0() -> None:
     environ = dict(
         build_agent_environment(_resource("script"), AgentOperation.RECOVER, agent_directory="/opt/agents")
     )

@@ -56,7 +56,7 @@ def test_restarts_that_are_long_ago_do_not_count(pauses_ms: list[int]) -> None:
         assert (remedy, recent) == (SubtreeFailureAction.RESTART, (now_ms,))
 
 
-def test_subtree_inside_of_another_is_mended_with_that() -> None:
+def test_subtree_inside_of_another_is_repaired_with_that() -> None:
     subtrees = find_independent_subtrees(tree_of(TREE))
     roots = [subtree.root for subtree in subtrees]
     assert set(find_outermost_roots(subtrees, roots)) == {"service:s/script:a", "service:s/script:a/x"}

@@ -112,7 +112,7 @@ def _written(path: Path) -> str:
 
 
 @pytest.mark.parametrize("path", SCENARIOS, ids=lambda path: path.stem)
-def test_walk_goes_as_the_story_tells(path: Path) -> None:
+def test_walk_matches_its_scenario(path: Path) -> None:
     text = _written(path)
     assert _retold(text) == text
 
@@ -185,7 +185,7 @@ def _keys(nodes: tuple[ResourceNode, ...]) -> list[ResourceKey]:
 
 
 @given(_EXITS)
-def test_start_goes_on_to_the_first_failure(exits: list[int | None]) -> None:
+def test_start_continues_to_the_first_failure(exits: list[int | None]) -> None:
     called, finished = _run(begin_start_walk(_TREE), exits)
     well = next((place for place, code in enumerate(exits) if code != 0), len(exits))
     assert called == _keys(start_order(_TREE))[: well + 1]

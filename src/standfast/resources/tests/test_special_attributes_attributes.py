@@ -77,7 +77,7 @@ def test_failures_and_restarts_are_counted_within_their_times() -> None:
         '__max_failures="3" __failure_expire_time="soon"',
     ],
 )
-def test_count_without_its_time_has_no_effect_and_is_told(attributes: str) -> None:
+def test_count_without_its_time_has_no_effect_and_is_reported(attributes: str) -> None:
     place, problems = _place(attributes)
     assert place == SpecialAttributes()
     assert problems == (
@@ -127,13 +127,13 @@ def test_new_depth_is_added_when_all_its_fields_are_given() -> None:
         '<action name="recover" timeout="9" interval="9"/>',
     ],
 )
-def test_new_depth_with_a_field_missing_is_not_added_and_told(override: str) -> None:
+def test_new_depth_with_a_field_missing_is_not_added_and_reported(override: str) -> None:
     actions, problems = _overridden(BUILTIN_AGENTS["script"], override)
     assert actions == _overridden(BUILTIN_AGENTS["script"], "")[0]
     assert "is not declared by the agent; set depth, timeout and interval to add it" in problems[0]
 
 
-def test_override_of_an_action_that_is_never_run_is_told() -> None:
+def test_override_of_an_action_that_is_never_run_is_reported() -> None:
     actions, problems = _overridden(
         BUILTIN_AGENTS["script"], '<action name="monitor" interval="9"/><action interval="9"/>'
     )
@@ -144,7 +144,7 @@ def test_override_of_an_action_that_is_never_run_is_told() -> None:
     ]
 
 
-def test_time_that_cannot_be_read_is_told_and_does_not_switch_the_check_off() -> None:
+def test_time_that_cannot_be_read_is_reported_and_does_not_switch_the_check_off() -> None:
     actions, problems = _overridden(
         BUILTIN_AGENTS["script"], '<action name="status" interval="often" timeout="4"/>'
     )
@@ -153,7 +153,7 @@ def test_time_that_cannot_be_read_is_told_and_does_not_switch_the_check_off() ->
 
 
 @pytest.mark.parametrize("depth", ["deep", "-1"])
-def test_override_with_a_depth_that_cannot_be_read_is_ignored_and_told(depth: str) -> None:
+def test_override_with_a_depth_that_cannot_be_read_is_ignored_and_reported(depth: str) -> None:
     actions, problems = _overridden(
         BUILTIN_AGENTS["script"], f'<action name="status" depth="{depth}" interval="5"/>'
     )

@@ -57,7 +57,7 @@ def test_same_definition_twice_under_one_parent_has_two_keys() -> None:
     assert keys_below(root) == ["service:s", "service:s/script:a", "service:s/script:a#2"]
 
 
-def test_reference_tells_why_its_definition_cannot_be_loaded() -> None:
+def test_reference_reports_why_its_definition_cannot_be_loaded() -> None:
     found = forest('<service name="s"><script ref="x"/></service>', '<script name="x"/>')
     assert found.trees[0].missing == (
         Finding(2, '"script" refers to "x", which cannot be loaded: line 1: "script" has no "file"; add it'),

@@ -104,7 +104,7 @@ def test_what_only_looks_ends_with_its_console() -> None:
     asyncio.run(story())
 
 
-def test_what_changes_something_goes_on_however_much_it_says(tmp_path: Path) -> None:
+def test_what_changes_something_continues_however_much_it_says(tmp_path: Path) -> None:
     words = f"echo begun; read line; head -c 9000000 /dev/zero; echo done >{tmp_path / 'result'}"
 
     async def story() -> None:

@@ -80,7 +80,7 @@ def test_console_whose_note_is_damaged_is_still_one_that_can_be_removed(place: R
     assert not consoles.trusts("ab" * 32)
 
 
-def test_key_that_is_damaged_is_not_made_anew_in_silence(place: RicciPaths) -> None:
+def test_key_that_is_damaged_is_not_recreated_in_silence(place: RicciPaths) -> None:
     run(place)
     place.identity.write_text("none")
     status, _, err = run(place)
@@ -101,7 +101,7 @@ def test_code_ends_with_its_time_and_with_too_many_guesses(place: RicciPaths) ->
         assert read_active_code(place.code) is None
 
 
-def test_who_is_not_root_is_told(place: RicciPaths) -> None:
+def test_user_other_than_root_is_refused(place: RicciPaths) -> None:
     place.node.state_dir.parent.mkdir(parents=True)
     place.node.state_dir.write_text("in the way")
     status, out, err = run(place)

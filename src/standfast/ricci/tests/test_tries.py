@@ -35,12 +35,12 @@ def test_each_wrong_guess_makes_the_next_slower_and_the_fourth_shuts_the_door() 
     assert get_block_remaining_ms(failed(WRONG_MAX), "10.1.4.8", 0) == 0
 
 
-def test_who_goes_on_waits_longer_up_to_an_hour() -> None:
+def test_who_continues_waits_longer_up_to_an_hour() -> None:
     assert get_block_remaining_ms(failed(2 * WRONG_MAX), HOST, 0) == 2 * BLOCK_MS
     assert get_block_remaining_ms(failed(50 * WRONG_MAX), HOST, 0) == BLOCK_MS_MAX
 
 
-def test_who_knew_the_code_and_who_was_quiet_for_a_day_begin_anew() -> None:
+def test_correct_code_or_a_quiet_day_resets_the_attempts() -> None:
     assert clear_failures(failed(3), HOST) == {}
     late = record_failure(failed(3), "10.1.4.8", FORGOTTEN_MS)
     assert list(late) == ["10.1.4.8"]

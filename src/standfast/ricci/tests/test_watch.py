@@ -112,7 +112,7 @@ def test_report_has_a_new_departure_id_after_each_removal(tmp_path: Path) -> Non
     asyncio.run(story())
 
 
-def test_report_tells_a_requested_stop_from_a_crash(tmp_path: Path) -> None:
+def test_report_distinguishes_a_requested_stop_from_a_crash(tmp_path: Path) -> None:
     marker = build_node_paths(str(tmp_path)).planned_stop
     marker.parent.mkdir(parents=True)
 

@@ -44,7 +44,7 @@ def told(record: ServiceRecord, work: ServiceWork = WORK) -> ServiceRecord:
         ),
     ],
 )
-def test_it_is_told_again_after_a_decision(intent: Intent | None, decision: ServiceProposal) -> None:
+def test_it_is_reported_again_after_a_decision(intent: Intent | None, decision: ServiceProposal) -> None:
     decided = apply_service_proposal(told(replace(STARTED, intent=intent)), decision, 0)
     assert decided is not None
     assert told(decided).because == ReasonCode.TEXT(text=FULL)

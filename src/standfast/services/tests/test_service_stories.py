@@ -11,7 +11,7 @@ STORIES = scenarios(__file__)
 
 
 @pytest.mark.parametrize("path", STORIES, ids=lambda path: path.stem)
-def test_services_go_as_the_story_tells(path: Path) -> None:
+def test_services_match_their_scenario(path: Path) -> None:
     assert difference(path, ServiceStory) == ""
 
 

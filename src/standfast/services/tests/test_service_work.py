@@ -201,7 +201,7 @@ def test_start_that_was_given_up_says_how_its_work_ended(text: str, told: str) -
     assert gone == ServiceMissing(service=WEB, generation=NOW, text=told)
 
 
-def test_new_service_that_runs_already_is_told_and_one_that_cannot_be_stopped_too() -> None:
+def test_new_service_that_runs_already_is_reported_and_one_that_cannot_be_stopped_too() -> None:
     new = ServiceRecord(name=WEB, state=ServiceState.DISABLED, may_run_on=(ME,))
     found = reconcile_service(new, WORKS["running"], ME, may_start=True, must_stop="")
     stuck = reconcile_service(new, WORKS["broken"], ME, may_start=True, must_stop="")

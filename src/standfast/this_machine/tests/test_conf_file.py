@@ -115,7 +115,7 @@ def test_file_that_exists_is_not_created(folder: Path) -> None:
         (".", "Is a directory"),
     ],
 )
-def test_place_that_cannot_be_written_is_said(folder: Path, where: str, reason: str) -> None:
+def test_place_that_cannot_be_written_is_reported(folder: Path, where: str, reason: str) -> None:
     (folder / "loop").symlink_to("loop")
     with pytest.raises(FileError, match=f"^Error writing new config file .*: {reason}"):
         replace_file(str(folder / where), NEW)
@@ -207,7 +207,7 @@ def test_command_that_never_ends_is_not_waited_for_without_limit(folder: Path) -
     os.close(held)
 
 
-def test_folder_that_is_not_there_needs_no_lock(tmp_path: Path) -> None:
+def test_directory_that_is_not_there_needs_no_lock(tmp_path: Path) -> None:
     with lock_for_edit(str(tmp_path / "nowhere" / "cluster.conf")):
         pass
 

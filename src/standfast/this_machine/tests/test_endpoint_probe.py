@@ -81,7 +81,7 @@ def test_http_reply_is_judged(pieces: Iterable[bytes], values: dict[str, str], e
 @pytest.mark.parametrize(
     ("reply", "has_replied"), [(b"HTTP/1.1 502 Bad Gateway\r\n\r\n", True), (None, False)]
 )
-def test_wrong_reply_is_told_apart_from_silence(reply: bytes | None, has_replied: bool) -> None:
+def test_wrong_reply_is_distinguished_from_silence(reply: bytes | None, has_replied: bool) -> None:
     with serve([reply or b""]) as (port, _), socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"http://127.0.0.1:{port if reply else silent.getsockname()[1]}/"
         result = probe_endpoint(parse_endpoint({"url": url, "timeout": "1"}))

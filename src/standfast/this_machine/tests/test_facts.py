@@ -60,7 +60,7 @@ def test_agent_says_whether_a_node_needs_its_access_back(tmp_path: Path, actions
     assert any("revokes storage access" in line for line in lines) is warned
 
 
-def test_number_that_an_agent_wants_and_a_file_that_cannot_be_run_are_told(tmp_path: Path) -> None:
+def test_number_that_an_agent_wants_and_a_file_that_cannot_be_run_are_reported(tmp_path: Path) -> None:
     metadata = METADATA.replace('"color"/>', '"color"><content type="integer"/></parameter>')
     environ = agent(tmp_path, f"cat <<'EOF'\n{metadata}\nEOF")
     text = CONF.replace("colour", "color").encode()
@@ -97,7 +97,7 @@ def test_nodes_names_are_looked_up_for_the_addresses_of_services() -> None:
     assert any(f"warning: ip 10.1.4.201 is the address of node {name}" in line for line in lines)
 
 
-def test_resource_without_what_its_agent_needs_is_told_to_be_left_out() -> None:
+def test_resource_without_what_its_agent_needs_is_reported_to_be_left_out() -> None:
     service = '<rm><service name="s"><fs name="x"/><ip address="127.0.0.9"/></service></rm></cluster>'
     text = CONF.replace("fence_ours", "fence_lab").replace("</cluster>", service)
     found = [
@@ -119,7 +119,7 @@ def test_resource_without_what_its_agent_needs_is_told_to_be_left_out() -> None:
         ('<redis name="r"/><redis name="r"/>', 'name="r"'),
     ],
 )
-def test_server_by_another_name_or_without_its_own_is_told(resources: str, told: str) -> None:
+def test_server_by_another_name_or_without_its_own_is_reported(resources: str, told: str) -> None:
     text = CONF.replace("</cluster>", f'<rm><service name="s">{resources}</service></rm></cluster>')
     assert told in "\n".join(load_with_machine_facts("f", text.encode(), {"PATH": "/usr/bin:/bin"}).lines)
 

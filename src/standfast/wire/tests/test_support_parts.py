@@ -31,7 +31,7 @@ def test_nothing_fits_into_nothing() -> None:
 
 
 @pytest.mark.parametrize("name", ["../a", "/etc/passwd", "a//b", "", "a/..", "a\nb"])
-def test_name_that_leaves_the_folder_is_refused(name: str) -> None:
+def test_name_that_leaves_the_directory_is_refused(name: str) -> None:
     with pytest.raises(UnreadableError, match="is not a safe relative path"):
         unpack_files(pack_files((SupportFile(name, ""),)))
 

@@ -63,7 +63,7 @@ def test_disks_of_drbd_and_nfs_are_kept() -> None:
     ]
 
 
-def test_disk_within_a_folder_that_is_copied_is_mounted_after_it() -> None:
+def test_disk_within_a_directory_that_is_copied_is_mounted_after_it() -> None:
     assert written("/var/lib/db")[1:] == [
         '<bind-mount name="db-3" source="/srv/db/var/lib/db" mountpoint="/var/lib/db">',
         '  <fs name="db-2" mountpoint="/var/lib/db/wal" fstype="ext4" device="UUID=1"/>',
@@ -76,7 +76,7 @@ def test_new_disk_does_not_hide_what_is_to_be_copied() -> None:
 
 
 @pytest.mark.parametrize("folder", ["/", "/var/lib", "/etc"])
-def test_folder_that_the_machine_needs_is_refused(folder: str) -> None:
+def test_directory_that_the_machine_needs_is_refused(folder: str) -> None:
     with pytest.raises(AdoptError, match="which the system needs"):
         placed(folder)
 

@@ -88,7 +88,7 @@ def grant(number: int, client: str, path: str = "/srv/a") -> ExportGrant:
     )
 
 
-def test_folder_is_one_export_and_its_closest_client_comes_first() -> None:
+def test_directory_is_one_export_and_its_closest_client_comes_first() -> None:
     clients = ["*", "@office", "*.example.com", "10.0.0.0/8", "10.1.4.0/24", "10.1.4.11"]
     exports = render_config(
         "/srv/m", "me", [*(grant(2, client) for client in clients), grant(1, "*", "/srv/b")]

@@ -15,17 +15,17 @@ def test_server_has_the_same_name_wherever_its_memory_is(tmp_path: Path) -> None
     assert load_server_identity(tmp_path / "one").identity != identity
 
 
-def test_folder_keeps_its_number_whatever_becomes_of_the_others(tmp_path: Path) -> None:
+def test_directory_keeps_its_number_whatever_becomes_of_the_others(tmp_path: Path) -> None:
     identity = load_server_identity(tmp_path).identity
     assert [assign_export_id(tmp_path, path) for path in ("/b", "/a", "/b", "/c", "/a")] == [1, 2, 1, 3, 2]
     assert load_server_identity(tmp_path).identity == identity
 
 
-def test_memory_that_cannot_be_read_begins_anew(tmp_path: Path) -> None:
+def test_unreadable_state_is_reset(tmp_path: Path) -> None:
     (tmp_path / NAME).write_text("{")
     assert assign_export_id(tmp_path, "/a") == 1
 
 
-def test_memory_that_cannot_be_written_is_said() -> None:
+def test_memory_that_cannot_be_written_is_reported() -> None:
     with pytest.raises(OperationError, match="/proc/none: No such file or directory"):
         load_server_identity(Path("/proc/none"))

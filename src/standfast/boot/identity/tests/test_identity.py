@@ -183,7 +183,7 @@ def test_an_identity_says_whose_it_is(paths) -> None:
     assert lines[1:4] == ["node vapp2", "number 3", "image 4"]
 
 
-def test_an_identity_is_made_anew_only_where_something_has_changed(paths, site) -> None:
+def test_an_identity_is_recreated_only_where_something_has_changed(paths, site) -> None:
     create_admission_token(paths, "vapp1")
     register_machine_secret(paths, site, CALLER, told(paths, read_admission_tokens(paths)["vapp1"]))
     write_identities(paths, site)

@@ -40,7 +40,7 @@ def test_what_is_no_list_is_refused(text) -> None:
         parse_manifest(text, "manifest")
 
 
-def test_packages_that_differ_are_told() -> None:
+def test_packages_that_differ_are_reported() -> None:
     assert diff_package_versions({"a": "1", "b": "1", "c": "1"}, {"b": "2", "c": "1", "d": "1"}) == (
         "- a 1",
         "  b 1 -> 2",

@@ -9,7 +9,7 @@ def lay(root, *paths: str) -> None:
         (root / path).write_text("x")
 
 
-def test_keys_are_told_and_those_of_one_machine_removed(tmp_path) -> None:
+def test_keys_are_reported_and_those_of_one_machine_removed(tmp_path) -> None:
     lay(tmp_path, "etc/ssh/ssh_host_rsa_key", "etc/ssh/sshd_config", "etc/machine-id", "root/.ssh/id_rsa.pub")
     assert ["/etc/ssh/ssh_host_rsa_key;" in flaw for flaw in find_shared_root_problems(tmp_path)] == [True]
     remove_host_keys_and_machine_id(tmp_path)

@@ -156,7 +156,7 @@ def test_link_state_names_the_unreachable_nodes():
         ("on_fail=block", "mark it failed, and do not stop it"),
     ],
 )
-def test_recovery_in_force_is_shown(file, settings, text):
+def test_effective_recovery_is_shown(file, settings, text):
     run(file, f"service set web {settings}")
     assert f"After a failed monitor: {text} (" in run(file, "service show web --effective")
 

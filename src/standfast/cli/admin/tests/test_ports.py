@@ -33,7 +33,7 @@ def test_ports_are_shown(valid: str) -> None:
     assert out.splitlines()[3].startswith("11111/tcp  every node  consoles ")
 
 
-def test_file_against_the_rules_is_told_with_its_line_and_exits_3(tmp_path: Path) -> None:
+def test_file_against_the_rules_is_reported_with_its_line_and_exits_3(tmp_path: Path) -> None:
     file = tmp_path / "cluster.conf"
     file.write_text('<cluster name="c" config_version="1"/>\n', encoding="utf-8")
     assert run_ports(str(file)) == (3, "", f"{file}:1:1: error: no clusternodes [I13]\n")
@@ -67,7 +67,7 @@ def test_without_a_name_this_nodes_file_is_read(tmp_path: Path, monkeypatch: pyt
         (("--xml",), 'standfast cluster ports: unknown option "--xml"'),
     ],
 )
-def test_wrong_usage_is_told_and_exits_255(argv: tuple[str, ...], words: str) -> None:
+def test_wrong_usage_is_reported_and_exits_255(argv: tuple[str, ...], words: str) -> None:
     status, out, err = run_ports(*argv)
     assert (status, out, words in err, "usage: standfast cluster ports" in err) == (255, "", True, True)
 

@@ -116,7 +116,9 @@ def test_history_says_what_each_version_has_changed(files: command.ConfigPaths) 
     assert "remove fence device q" in run(files, "history", "--json")[1]
 
 
-def test_history_goes_on_after_a_version_that_a_loss_of_power_has_emptied(files: command.ConfigPaths) -> None:
+def test_history_continues_after_a_version_that_a_loss_of_power_has_emptied(
+    files: command.ConfigPaths,
+) -> None:
     (files.versions / "2.conf").write_text("")
     status, said, _ = run(files, "history")
     first, damaged, *last = said.splitlines()
@@ -143,7 +145,7 @@ def test_show_refuses_a_time_without_a_version(files: command.ConfigPaths, time:
     assert (status, out, message in err) == (1, "", True)
 
 
-def test_difference_is_that_of_two_versions_or_of_one_with_that_in_force(files: command.ConfigPaths) -> None:
+def test_difference_is_that_of_two_versions_or_of_one_with_the_active_one(files: command.ConfigPaths) -> None:
     status, out, _ = run(files, "diff", "1", "2")
     assert (status, out.splitlines()[:2]) == (1, ["--- version 1", "+++ version 2"])
     assert '+    <fencedevice name="q" agent="fence_manual"/>' in out or "fence_manual" in out
@@ -191,12 +193,14 @@ def test_way_back_is_a_new_version_that_says_what_the_old_one_said(files: comman
         ((), 1, "usage: standfast config"),
     ],
 )
-def test_wrong_use_is_told(files: command.ConfigPaths, argv: tuple[str, ...], status: int, text: str) -> None:
+def test_wrong_use_is_reported(
+    files: command.ConfigPaths, argv: tuple[str, ...], status: int, text: str
+) -> None:
     code, out, err = run(files, *argv)
     assert (code, out, text in err) == (status, "", True)
 
 
-def test_missing_and_broken_files_are_told(files: command.ConfigPaths) -> None:
+def test_missing_and_broken_files_are_reported(files: command.ConfigPaths) -> None:
     (files.versions / "2.conf").write_text("<cluster")
     status, _, err = run(files, "diff", "2", "4")
     assert (status, f"{files.versions}/2.conf:1:" in err) == (2, True)
@@ -207,7 +211,7 @@ def test_missing_and_broken_files_are_told(files: command.ConfigPaths) -> None:
     assert "no versions are stored on this node yet" in run(files, "history")[2]
 
 
-def test_daemon_that_cannot_say_what_is_in_force_is_told(files: command.ConfigPaths) -> None:
+def test_daemon_that_cannot_say_what_is_active_is_reported(files: command.ConfigPaths) -> None:
     daemon = Daemon()
     daemon.status = Failure(code="daemon-busy", text="too many clients are connected")
     assert "too many clients are connected" in run(files, "diff", "1", daemon=daemon)[2]

@@ -51,6 +51,6 @@ def test_downgrade_cannot_skip_a_release(tmp_path: Path, release: str) -> None:
     assert (status, f"install {PREVIOUS_RELEASE} on all nodes first" in text) == (3, True), text
 
 
-def test_word_that_is_no_release_is_told_so(tmp_path: Path) -> None:
+def test_invalid_release_is_refused(tmp_path: Path) -> None:
     status, text = asked(tmp_path, None, "yesterday")
     assert (status, '"yesterday" is not a valid release' in text) == (1, True)

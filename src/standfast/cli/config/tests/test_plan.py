@@ -117,7 +117,7 @@ def test_plan_says_what_is_done_in_its_order_and_how_to_do_it(tmp_path: Path) ->
     assert out == f"{SHOWN}\nTo apply exactly this plan: standfast config apply --plan 1f FILE\n"
 
 
-def test_plan_tells_what_the_checks_of_this_machine_find(tmp_path: Path) -> None:
+def test_plan_reports_what_the_checks_of_this_machine_find(tmp_path: Path) -> None:
     file = tmp_path / "new.conf"
     file.write_text(CONF)
     out, err = io.StringIO(), io.StringIO()
@@ -208,7 +208,7 @@ def test_daemon_that_is_not_there_and_an_impatient_person(tmp_path: Path) -> Non
 @pytest.mark.parametrize(
     "argv", [[], ["a", "b"], ["--nonsense", "a"]], ids=["no file", "two files", "unknown option"]
 )
-def test_wrong_use_is_told_with_the_usage(argv: list[str]) -> None:
+def test_wrong_use_is_reported_with_the_usage(argv: list[str]) -> None:
     out, err = io.StringIO(), io.StringIO()
     assert dispatch_command("standfast config plan", argv, out, err, ask=Daemon(), see=unseen) == 1
     assert "usage: standfast config plan [--json] [--verbose] <file>" in err.getvalue()

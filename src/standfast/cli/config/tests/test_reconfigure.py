@@ -166,7 +166,7 @@ def test_change_that_needs_no_stop_is_left_to_config_apply(file: str) -> None:
         ),
     ],
 )
-def test_end_without_success_is_told(file: str, daemon: Daemon, text: str) -> None:
+def test_failure_is_reported(file: str, daemon: Daemon, text: str) -> None:
     status, _, err = ran(daemon, "--yes", file)
     assert status != 0
     assert text in err
@@ -182,7 +182,7 @@ def test_file_with_an_error_is_not_even_shown_to_the_daemon(tmp_path: Path) -> N
     assert ran(daemon, str(tmp_path / "none"))[2].endswith("cannot read: No such file or directory\n")
 
 
-def test_wrong_words_are_told_with_the_usage() -> None:
+def test_invalid_arguments_print_the_usage() -> None:
     assert ran(Daemon(), "--help")[1].startswith("usage: standfast config apply --full-stop <file> [--yes]")
     assert ran(Daemon())[0] == 1
     assert 'unexpected argument "b"' in ran(Daemon(), "a", "b")[2]

@@ -30,7 +30,7 @@ KB, GB = 1024, 1024**3
         (GB, GB, 0, Grade.ERROR, "/run has no free inodes: services cannot start on this node"),
     ],
 )
-def test_disk_without_room_is_told(
+def test_disk_without_room_is_reported(
     size: int, free: int, free_files: int | None, grade: Grade, words: str
 ) -> None:
     disk = FilesystemUsage(

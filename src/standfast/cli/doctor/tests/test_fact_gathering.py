@@ -137,7 +137,7 @@ def test_fence_agents_are_looked_for_where_the_daemon_does(tmp_path: Path) -> No
     assert list(find_fence_agents(other, "/usr/bin")) == [("sort", "")]
 
 
-def test_programs_in_the_agents_folder_are_counted(tmp_path: Path) -> None:
+def test_programs_in_the_agents_directory_are_counted(tmp_path: Path) -> None:
     (tmp_path / "agent.sh").write_text("#!/bin/sh\n")
     (tmp_path / "agent.sh").chmod(0o755)
     (tmp_path / "notes").touch()

@@ -39,7 +39,7 @@ from standfast.linux.distribution import Distribution
 Check = Callable[[NodeFacts], Iterator[Finding]]
 
 
-def test_node_that_is_well_has_nothing_but_good_findings() -> None:
+def test_node_that_is_healthy_has_nothing_but_good_findings() -> None:
     findings = [finding for check in CHECKS for finding in check(WELL)]
     assert {finding.grade for finding in findings} == {Grade.OK}
     assert {finding.subject for finding in findings} == {
@@ -317,7 +317,7 @@ def test_node_that_is_well_has_nothing_but_good_findings() -> None:
         ),
     ],
 )
-def test_fault_is_found_with_its_cure(
+def test_fault_is_found_with_its_remedy(
     check: Check, facts: NodeFacts, grade: str, what: str, cure: str
 ) -> None:
     found = [f for f in check(facts) if f.grade == grade and what in f.what and cure in f.cure]
@@ -355,7 +355,7 @@ def test_setting_for_logind_is_not_to_be_installed_where_that_cannot_help(name: 
     assert found.cure.endswith("systemctl restart systemd-logind; standfast node restart-daemon")
 
 
-def test_node_alone_needs_nobody_who_fences_it() -> None:
+def test_single_node_needs_no_fence_device() -> None:
     alone = b'<cluster name="c" config_version="1"><clusternodes><clusternode name="a" nodeid="1"/></clusternodes></cluster>'
     assert list(check_fencing_configured(replace(WELL, conf=load("c", alone)))) == []
 

@@ -17,7 +17,7 @@ def put(file: Path, text: str = "[Login]\n# delay\nInhibitDelayMaxSec=30\n") -> 
     return file
 
 
-def test_last_name_counts_whatever_its_folder_is(tmp_path: Path) -> None:
+def test_last_name_counts_whatever_its_directory_is(tmp_path: Path) -> None:
     put(tmp_path / "etc/systemd/logind.conf.d/standfast.conf")
     other = put(tmp_path / UPGRADES)
     assert find_delay_config_file(tmp_path) == str(other)
@@ -30,7 +30,7 @@ def test_our_file_comes_after_that_of_unattended_upgrades(tmp_path: Path) -> Non
     assert find_delay_config_file(tmp_path) == str(ours)
 
 
-def test_file_hides_one_of_the_same_name_in_a_later_folder(tmp_path: Path) -> None:
+def test_file_hides_one_of_the_same_name_in_a_later_directory(tmp_path: Path) -> None:
     put(tmp_path / "usr/lib/systemd/logind.conf.d/a.conf")
     put(tmp_path / "etc/systemd/logind.conf.d/a.conf", "")
     main = put(tmp_path / "etc/systemd/logind.conf")

@@ -68,7 +68,7 @@ def test_enabled_sbd_must_start_without_pacemaker(facts: NodeFacts, remedies: li
 @pytest.mark.parametrize(
     ("unproven", "remedies"), [("vapp1", ["run on another node: standfast fence drill vapp1"]), ("vapp2", [])]
 )
-def test_own_watchdog_is_not_said_to_work_before_its_drill(unproven: str, remedies: list[str]) -> None:
+def test_own_watchdog_is_not_reported_to_work_before_its_drill(unproven: str, remedies: list[str]) -> None:
     row = FenceRow(name=unproven, nodeid=NodeId(1), member=True, victim=False, needs_watchdog_drill=True)
     fencing = FenceReport(
         members=(), victims=(), victim_now=NodeId(0), master=NodeId(0), wait_state="none", nodes=(row,)

@@ -158,7 +158,9 @@ def test_fencing_counts_even_if_the_node_was_never_missed(tmp_path: Path) -> Non
 @pytest.mark.parametrize(
     ("unsure_ms", "cause"), [(0, "the daemon of vapp1 exited"), (4000, "lost power or was reset")]
 )
-def test_fast_reboot_is_told_from_a_crash_of_the_daemon(tmp_path: Path, unsure_ms: int, cause: str) -> None:
+def test_fast_reboot_is_distinguished_from_a_crash_of_the_daemon(
+    tmp_path: Path, unsure_ms: int, cause: str
+) -> None:
     start = (23, "daemon.started", "vapp1", {"took_ms": 4000, "unsure_ms": unsure_ms})
     lines = told((22, "member.away", "vapp1", {}), start, (24, "member.online", "vapp1", {}))
     assert cause in list_records(keep(tmp_path, lines))[0]["cause"]

@@ -117,7 +117,7 @@ def asked(
     return status, out.getvalue(), err.getvalue()
 
 
-def test_a_takeover_is_told_from_the_loss_of_the_node_on(here: QueryContext) -> None:
+def test_failover_is_explained_from_the_loss_of_the_node(here: QueryContext) -> None:
     places = AlternativeNodes(
         (
             AlternativeNode("vapp1", "it was fenced, and it is not back yet"),
@@ -144,7 +144,7 @@ service:VirtualHTTP has been running on vapp2 since 1970-01-01 03:12:12, because
     assert daemon.asked == [GetStatus(), GetHistory(2000), GetAlternativeNodes(HTTP)]
 
 
-def test_then_is_told_without_the_daemon(here: QueryContext) -> None:
+def test_past_state_is_explained_without_the_daemon(here: QueryContext) -> None:
     assert asked(here, "VirtualHTTP", "--at", "03:00") == (
         0,
         """\
@@ -163,7 +163,7 @@ service:VirtualHTTP was running on vapp1 at 1970-01-01 03:00:00 (since 1970-01-0
     )
 
 
-def test_between_loss_and_fencing_nobody_knew(here: QueryContext) -> None:
+def test_state_between_loss_and_fencing_is_unknown(here: QueryContext) -> None:
     _, out, _ = asked(here, "VirtualHTTP", "--at", "03:12:05")
     assert out.startswith(
         "service:VirtualHTTP was perhaps still on vapp1 at 1970-01-01 03:12:05: vapp1 was lost: its machine does not answer"
@@ -184,7 +184,7 @@ def test_in_maintenance_mode_the_answer_is_the_last_known_state(here: QueryConte
     assert err.startswith("standfast why: this is the last known state; maintenance mode: ")
 
 
-def test_without_quorum_the_reason_is_told_and_the_rest_of_the_answer(here: QueryContext) -> None:
+def test_without_quorum_the_reason_is_reported_and_the_rest_of_the_answer(here: QueryContext) -> None:
     daemon = Answers(replace(STATUS, quorate=False, services=None, unavailable="Operation requires quorum"))
     status, out, err = asked(here, "VirtualHTTP", daemon=daemon)
     assert (status, "Operation requires quorum" in err) == (1, True)
@@ -235,7 +235,7 @@ def test_json_keeps_its_keys_and_has_more(here: QueryContext) -> None:
         (("VirtualHTTP", "--at", "noon"), "why", '"noon" is not a valid time'),
     ],
 )
-def test_question_without_an_answer_is_told(
+def test_question_without_an_answer_is_reported(
     here: QueryContext, argv: tuple[str, ...], word: str, said: str
 ) -> None:
     status, out, err = asked(here, *argv, word=word)
@@ -262,7 +262,7 @@ def test_all_services_are_told_of_in_a_sentence_each(here: QueryContext) -> None
     assert "this node's event log begins at" in asked(here, "--at", "0:30")[2]
 
 
-def test_who_has_frozen_a_service_is_told(here: QueryContext) -> None:
+def test_who_has_frozen_a_service_is_reported(here: QueryContext) -> None:
     asks = {"request": "r9", "operator": "bert from 10.0.0.2: clusvcadm -Z VirtualHTTP"}
     lines = (
         happened("04:00:00", "operator.asked", HTTP, "freeze service:VirtualHTTP", **asks),
@@ -283,7 +283,7 @@ def _append(here: QueryContext, *lines: LedgerLine) -> None:
         file.writelines(encode_line(line) for line in lines)
 
 
-def test_failed_service_is_told_step_by_step_and_its_reason_once(here: QueryContext) -> None:
+def test_failed_service_is_reported_step_by_step_and_its_reason_once(here: QueryContext) -> None:
     stuck = (
         happened(
             "04:00:00", "service.stopping", HTTP, "on vapp2: an operator asked to relocate it", node="vapp2"
@@ -336,7 +336,7 @@ def test_causes_go_back_to_where_the_service_was_before() -> None:
     )
 
 
-def test_service_that_is_older_than_the_ledger_is_told_from_the_history(tmp_path: Path) -> None:
+def test_service_older_than_the_event_log_is_explained_from_the_history(tmp_path: Path) -> None:
     too_old = Failure(code="call-unreadable", text="the call cannot be read")
     daemon = Answers(
         seen(service(HTTP, "started", "vapp2", "its node was fenced")), History(HISTORY), too_old

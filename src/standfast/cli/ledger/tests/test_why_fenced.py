@@ -44,7 +44,7 @@ def asked(here: QueryContext, *argv: str) -> tuple[int, str, str]:
     )
 
 
-def test_fencing_before_a_moment_is_told_by_the_ledger_alone(here: QueryContext) -> None:
+def test_fencing_before_a_moment_is_reported_by_the_event_log_alone(here: QueryContext) -> None:
     status, out, err = asked(here, "VAPP1", "--at", "23:30")
     assert (status, err) == (0, "")
     assert out.startswith(
@@ -54,7 +54,7 @@ def test_fencing_before_a_moment_is_told_by_the_ledger_alone(here: QueryContext)
     assert "Powered OFF" not in out
 
 
-def test_without_a_daemon_the_last_fencing_is_what_the_ledger_knows(here: QueryContext) -> None:
+def test_without_a_daemon_the_last_fencing_is_what_the_event_log_knows(here: QueryContext) -> None:
     status, out, err = asked(here, "vapp1")
     assert (status, err) == (1, "standfast why --node: /x: nobody answers\n")
     assert out.startswith("vapp1 was last known to be offline")

@@ -65,7 +65,7 @@ def test_only_the_first_letter_of_the_check_counts(word: str, check: str) -> Non
     assert read_options("cman_tool", ["version", "-r1", word]).check == check
 
 
-def test_file_is_checked_unless_something_else_is_said() -> None:
+def test_file_is_checked_unless_an_option_prevents_it() -> None:
     assert read_options("cman_tool", ["version"]).check == "fail"
 
 

@@ -111,15 +111,13 @@ def test_change_without_its_argument_asks_nothing(argv: tuple[str, ...], complai
         ),
     ],
 )
-def test_refusal_is_said_in_the_words_of_cman(
-    argv: tuple[str, ...], failure: Failure, complaint: str
-) -> None:
+def test_refusal_has_the_wording_of_cman(argv: tuple[str, ...], failure: Failure, complaint: str) -> None:
     world = World(always(failure))
     assert world.run(*argv) == 1
     assert world.said == ("", complaint)
 
 
-def test_kill_goes_on_after_a_name_that_nobody_has() -> None:
+def test_kill_continues_after_a_name_that_nobody_has() -> None:
     unknown = Failure(code="node-unknown", text="there is no such node")
     down = Failure(code="node-not-member", text="vapp3 is not a member")
     world = World(in_turn(unknown, Acknowledged(), down))
@@ -209,7 +207,7 @@ def test_wait_for_quorum_looks_every_second() -> None:
     assert (world.now_s, len(world.calls)) == (102.0, 3)
 
 
-def test_wait_for_quorum_goes_on_while_the_daemon_is_overloaded() -> None:
+def test_wait_for_quorum_continues_while_the_daemon_is_overloaded() -> None:
     late = UnreachableError("/run/standfast/control.sock: no answer within 5 s", code="daemon-timeout")
     world = World(in_turn(late, BLOCKED, STATUS))
     assert world.run("wait", "-q") == 0

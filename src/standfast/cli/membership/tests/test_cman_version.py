@@ -20,7 +20,7 @@ def test_version_proposes_the_file_and_is_silent(conf: Path, wanted: str) -> Non
     assert world.said == ("", "")
 
 
-def test_version_passes_on_what_is_said_beforehand(conf: Path) -> None:
+def test_version_passes_on_what_is_reported_beforehand(conf: Path) -> None:
     said = Progress(
         "node vapp4 is added: applied without a restart, quorum 2 of 3 becomes 3 of 4 immediately"
     )

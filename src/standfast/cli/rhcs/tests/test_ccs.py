@@ -195,7 +195,7 @@ def test_start_and_stop_are_about_this_node(prefix: Path) -> None:
     assert run(prefix, "-h", "other", "--stop")[0] == 2
 
 
-def test_slip_of_the_pen_in_a_file_is_told_and_written(prefix: Path) -> None:
+def test_typo_in_a_file_is_reported_and_written(prefix: Path) -> None:
     conf = str(prefix / "etc/cluster/cluster.conf")
     status, out, err = run(prefix, "-f", conf, "--addservice", "s", "recovry=relocate")
     assert (status, out) == (0, "")

@@ -97,7 +97,7 @@ def test_option_is_not_taken_for_the_name_of_a_file(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.iterdir()] == ["-o"]
 
 
-def test_slip_of_the_pen_is_told_although_the_file_is_not_made_active(prefix: Path) -> None:
+def test_typo_is_reported_although_the_file_is_not_activated(prefix: Path) -> None:
     machine = MachineFacts(fence_keys={"fence_x": frozenset({"ipaddr"})})
     asked: list[bytes] = []
 

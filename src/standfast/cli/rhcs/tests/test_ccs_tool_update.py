@@ -81,7 +81,7 @@ def test_daemon_that_goes_away_leaves_the_outcome_unknown(prefix: Path) -> None:
     assert "it is not known whether version 6 is active" in done.stderr
 
 
-def test_interrupted_command_says_that_the_update_goes_on(prefix: Path) -> None:
+def test_interrupted_command_says_that_the_update_continues(prefix: Path) -> None:
     proposed, ended = threading.Event(), threading.Event()
 
     def slow(call: Call) -> Reply:
@@ -108,7 +108,7 @@ def test_interrupted_command_says_that_the_update_goes_on(prefix: Path) -> None:
     )
 
 
-def test_file_is_proposed_once_and_its_answer_is_told(prefix: Path) -> None:
+def test_file_is_proposed_once_and_its_answer_is_reported(prefix: Path) -> None:
     daemon = Daemon(Progress("votes change"), Updated(old=5, new=6))
     path = written(prefix)
     done = update(prefix, path, daemon)
@@ -118,7 +118,7 @@ def test_file_is_proposed_once_and_its_answer_is_told(prefix: Path) -> None:
     assert daemon.calls == [GetStatus(), UpdateConfig(text)]
 
 
-def test_what_the_daemon_refuses_is_told_as_ever(prefix: Path) -> None:
+def test_what_the_daemon_refuses_is_reported_as_ever(prefix: Path) -> None:
     daemon = Daemon(UpdateRejected(reason="lost-race", current=5, proposed=6, winning=6))
     done = update(prefix, written(prefix), daemon)
     assert done.returncode == 1

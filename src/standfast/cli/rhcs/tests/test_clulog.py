@@ -105,6 +105,6 @@ def test_host_that_is_not_found_is_status_2(argv: tuple[str, ...]) -> None:
     assert found(*argv) == (2, "", "")
 
 
-def test_wrong_command_lines_are_answered_as_of_old() -> None:
+def test_wrong_command_lines_are_answered_as_in_rhcs() -> None:
     assert found() == (1, "", "Usage: clufindhostname [-i ip_addr] [-n ip_name]\n")
     assert found("-y", "x") == (0, "", "clufindhostname: invalid option -- 'y'\n")

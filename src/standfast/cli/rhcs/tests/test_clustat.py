@@ -87,10 +87,11 @@ def test_service_is_found_with_and_without_its_type() -> None:
     assert Run("-s", "service:VirtualHTTP").out == Run("-s", "VirtualHTTP").out
 
 
-def test_service_name_is_cut_as_the_cluster_cuts_it() -> None:
+def test_overlong_service_name_selects_the_truncated_service() -> None:
     name = "service:" + "x" * 55
     long = structs.replace(STATUS, services=(structs.replace(HTTP, name=name),))
-    assert Run("-s", "x" * 80, answers=(long,)).status == 0
+    run = Run("-s", "x" * 80, answers=(long,))
+    assert (run.status, run.err, "service:xxxxxxxx" in run.out) == (0, "", True)
 
 
 def test_unknown_service_is_named_with_those_that_exist() -> None:
@@ -273,7 +274,7 @@ def test_daemons_refusal_is_shown(argv: tuple[str, ...]) -> None:
         encode_answer(STATUS).replace(b'"nodes":[', b'"nodes":[7,'),
     ],
 )
-def test_answer_of_another_release_is_told(line: bytes) -> None:
+def test_answer_of_another_release_is_reported(line: bytes) -> None:
     out, err = io.StringIO(), io.StringIO()
     assert main([], lambda _local: line, out, err) == 1
     assert out.getvalue() == ""
@@ -301,7 +302,7 @@ def test_answer_of_a_daemon_without_the_newer_fields_is_shown() -> None:
     assert out.getvalue() == Run().out
 
 
-def test_silent_daemon_is_told_in_the_managers_words() -> None:
+def test_silent_daemon_is_reported_in_the_managers_words() -> None:
     def ask(_local: bool) -> bytes:
         raise UnreachableError(
             "/x: the daemon did not answer within 5 s", code="daemon-timeout"

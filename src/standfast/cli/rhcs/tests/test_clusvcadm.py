@@ -267,18 +267,18 @@ def test_two_closest_members_are_too_many() -> None:
     assert run.err == "'vapp3' not in membership list\nMore than one possible match for 'vapp3' found\n"
 
 
-def test_daemon_that_does_not_run_is_told_before_anything() -> None:
+def test_daemon_that_does_not_run_is_reported_before_anything() -> None:
     run = Run("-e", "web", status=down())
     assert (run.status, run.out) == (1, "")
     assert run.err == "Could not connect to cluster service\nclusvcadm: /x: the daemon is not running\n"
 
 
-def test_daemon_that_cannot_say_its_status_is_told() -> None:
+def test_daemon_that_cannot_say_its_status_is_reported() -> None:
     run = Run("-e", "web", status=Failure(code="starting", text="the engine is not connected yet"))
     assert (run.status, run.out, run.err) == (1, "", "clusvcadm: the engine is not connected yet\n")
 
 
-def test_daemon_that_dies_while_it_works_is_told() -> None:
+def test_daemon_that_dies_while_it_works_is_reported() -> None:
     run = Run("-e", "web", outcome=died())
     assert run.status == 1
     assert run.err == "Error receiving reply!\nclusvcadm: /x: the daemon went away\n"
@@ -293,7 +293,7 @@ def test_operation_is_waited_for_without_limit_but_not_the_members() -> None:
     ("code", "status", "result"),
     [("permission-denied", 238, "Permission denied"), ("node-unknown", 255, "Failure")],
 )
-def test_refusal_is_told_with_its_reason(code: str, status: int, result: str) -> None:
+def test_refusal_is_reported_with_its_reason(code: str, status: int, result: str) -> None:
     run = Run("-e", "web", outcome=Failure(code=code, text="only root may"))
     assert (run.status, run.out) == (status, f"Local machine trying to enable service:web...{result}\n")
     assert run.err == "clusvcadm: only root may\n"
@@ -315,12 +315,12 @@ def test_reason_of_a_success_is_not_shown() -> None:
     )
 
 
-def test_what_is_waited_for_is_said() -> None:
+def test_what_is_waited_for_is_reported() -> None:
     run = Run("-e", "web", says=("waiting for the fencing of vapp2",))
     assert run.err == "\nclusvcadm: waiting for the fencing of vapp2\n"
 
 
-def test_interrupt_says_that_the_operation_goes_on() -> None:
+def test_interrupt_says_that_the_operation_continues() -> None:
     run = Run("-e", "web", outcome=KeyboardInterrupt())
     assert (run.status, run.out) == (130, "Local machine trying to enable service:web...\n")
     assert run.err == (
@@ -347,7 +347,7 @@ def test_json_is_the_wires_record_alone() -> None:
 
 
 @pytest.mark.parametrize("which", ["status", "outcome"])
-def test_answer_that_does_not_belong_to_the_question_is_told(which: str) -> None:
+def test_answer_that_does_not_belong_to_the_question_is_reported(which: str) -> None:
     strange = Acknowledged("yes")
     with pytest.raises(UnreachableError, match="unexpected response Acknowledged"):
         Run("-e", "web", status=strange if which == "status" else STATUS, outcome=strange)

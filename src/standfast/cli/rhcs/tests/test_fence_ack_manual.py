@@ -80,9 +80,7 @@ REPORT = FenceReport(
     ],
     ids=["no victim", "no node", "no quorum", "not off"],
 )
-def test_what_speaks_against_it_is_told_before_anybody_is_asked(
-    name: str, report: FenceReport, words: str
-) -> None:
+def test_obstacles_are_reported_before_the_confirmation(name: str, report: FenceReport, words: str) -> None:
     run = Run(name, answer=report)
     assert (run.status, run.out, run.asked) == (1, "", [GetFencing()])
     assert run.err == f"fence_ack_manual: {words}\n"
@@ -119,12 +117,12 @@ def test_refusal_is_shown_and_nothing_is_done() -> None:
     assert (run.status, run.out, run.err) == (1, "", 'fence_ack_manual: "vapp9" is no victim\n')
 
 
-def test_daemon_that_does_not_run_is_told() -> None:
+def test_daemon_that_does_not_run_is_reported() -> None:
     run = Run("-O", "vapp2", answer=UnreachableError("/x: the daemon is not running", code="daemon-down"))
     assert (run.status, run.err) == (1, "fence_ack_manual: /x: the daemon is not running\n")
 
 
-def test_strange_answer_is_told() -> None:
+def test_strange_answer_is_reported() -> None:
     run = Run("-O", "vapp2", answer=Updated(old=1, new=2))
     assert (run.status, run.err) == (1, "fence_ack_manual: unexpected answer Updated\n")
 

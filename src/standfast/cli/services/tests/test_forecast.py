@@ -90,7 +90,7 @@ def test_daemon_of_an_older_release_is_named() -> None:
     assert (status, out, err.count("\n"), "older release" in err) == (1, "", 1, True)
 
 
-def test_wrong_words_and_a_daemon_that_is_down_are_told_in_a_sentence() -> None:
+def test_wrong_words_and_a_daemon_that_is_down_are_reported_in_a_sentence() -> None:
     assert run(DEVICE, "vapp1", "vapp2")[0] == 1  # type: ignore[arg-type]
     assert "standfast forecast: no daemon" in run(UnreachableError("no daemon", code="daemon-down"))[2]
     assert run(Failure(code="not-quorate", text="no quorum"))[2] == "standfast forecast: no quorum\n"

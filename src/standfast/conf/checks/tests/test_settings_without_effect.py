@@ -75,7 +75,7 @@ def test_nothing_is_in_both_lists() -> None:
         ),
     ],
 )
-def test_slip_or_relic_is_told_with_what_may_be_meant(text: str, expected: str) -> None:
+def test_typo_or_obsolete_name_gets_a_suggestion(text: str, expected: str) -> None:
     assert expected in second_line(text)
 
 
@@ -113,11 +113,11 @@ def test_nearest_name_ignores_case_and_is_none_for_a_stranger() -> None:
         ),
     ],
 )
-def test_valid_part_that_nothing_acts_upon_is_said_and_accepted(text: str, expected: str) -> None:
+def test_valid_part_that_nothing_acts_upon_is_reported_and_accepted(text: str, expected: str) -> None:
     assert lines(text) == [expected]
 
 
-def test_part_that_nothing_acts_upon_is_said_once() -> None:
+def test_part_that_nothing_acts_upon_is_reported_once() -> None:
     text = cluster(nodes=NODES.replace('votes="1"', "").replace('nodeid="', 'weight="1" nodeid="'))
     assert lines(text) == [
         (

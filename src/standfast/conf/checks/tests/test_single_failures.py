@@ -42,7 +42,7 @@ ONE_EACH = "give every node one vote, and omit expected_votes"
         ),
     ],
 )
-def test_failure_that_stops_everything_is_told_with_the_cure(
+def test_failure_that_stops_everything_is_reported_with_the_remedy(
     votes: tuple[int, ...], more: str, line: int, what: str, cure: str
 ) -> None:
     said = f"f:{line}:1: warning: {what}, and every service stops; {cure} [I120]"
@@ -60,7 +60,7 @@ def test_failure_that_stops_everything_is_told_with_the_cure(
         ((2, 1, 1), '<cman auto_tie_breaker="1" wait_for_all="1"/>'),
     ],
 )
-def test_cluster_that_goes_on_is_left_in_peace(votes: tuple[int, ...], more: str) -> None:
+def test_cluster_that_continues_is_left_in_peace(votes: tuple[int, ...], more: str) -> None:
     expected = [] if votes != (2, 1, 1) else ["n1"]
     assert [line.split("when ")[1].split(" fails")[0] for line in findings(*votes, more=more)] == expected
 
@@ -81,7 +81,7 @@ def test_named_nodes_are_those_whose_votes_the_majority_needs(votes: list[int]) 
         ("wait_for_all", "0", False),
     ],
 )
-def test_two_nodes_that_cannot_see_their_links_are_told(cman: str, first: str, *, is_told: bool) -> None:
+def test_two_nodes_that_cannot_see_their_links_are_reported(cman: str, first: str, *, is_told: bool) -> None:
     addresses = f'<ip address="10.0.0.1" monitor_link="{first}"/><ip address="10.0.0.2" monitor_link="no"/>'
     more = f'<cman {cman}="1" expected_votes="1"/><rm><service name="a">{addresses}</service></rm>'
     nodes = "".join(f'<clusternode name="n{n}" nodeid="{n}">{FENCE}</clusternode>' for n in (1, 2))

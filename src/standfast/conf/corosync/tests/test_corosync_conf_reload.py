@@ -213,7 +213,7 @@ DEVICE = QuorumDevice(host="q")
         ),
     ],
 )
-def test_change_is_told_with_what_it_takes(
+def test_change_is_reported_with_what_it_takes(
     old: Cluster, new: Cluster, effect: ReloadRequirement, text: str
 ) -> None:
     assert [(one.effect, one.text) for one in list_corosync_changes(old, new)] == [(effect, text)]

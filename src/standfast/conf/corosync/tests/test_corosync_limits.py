@@ -329,7 +329,7 @@ GENERATED = (
         ),
     ],
 )
-def test_what_corosync_does_not_do_is_told_with_its_line(text: str, expected: str) -> None:
+def test_what_corosync_does_not_do_is_reported_with_its_line(text: str, expected: str) -> None:
     assert expected in lines(text)
     assert (load("f", text.encode()).cluster is None) == (": error: " in expected)
 
@@ -401,7 +401,7 @@ def test_token_is_refused_exactly_where_corosync_would_retransmit_too_often(
         (30_000, TWO + '<fence_daemon post_join_delay="-1"/>', []),
     ],
 )
-def test_pings_so_rare_that_a_node_is_fenced_before_it_is_heard_are_told(
+def test_pings_so_rare_that_a_node_is_fenced_before_it_is_heard_are_reported(
     interval_ms: int, more: str, levels: list[str]
 ) -> None:
     text = cluster(f'<totem><interface knet_ping_interval="{interval_ms}"/></totem>{more}', nodes=PAIR)

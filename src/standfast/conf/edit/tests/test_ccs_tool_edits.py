@@ -280,7 +280,7 @@ def cman_after(cman: str, *votes: int, quorum_disk: str = "") -> str | None:
         ('<cman auto_tie_breaker="1"/>', (1, 1), "auto_tie_breaker=1"),
     ],
 )
-def test_two_nodes_can_each_go_on_alone_until_there_is_a_third(
+def test_two_nodes_can_each_continue_alone_until_there_is_a_third(
     cman: str, votes: tuple[int, ...], after: str | None
 ) -> None:
     assert cman_after(cman, *votes) == after

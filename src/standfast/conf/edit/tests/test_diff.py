@@ -36,7 +36,7 @@ OLD = """<cluster name="c" config_version="1">
          '<clusternode name="b" nodeid="2"/><clusternode name="a" nodeid="1"/>', ()),
     ],
 )  # fmt: skip
-def test_differences_are_told_by_place_and_without_secrets(
+def test_differences_are_reported_by_place_and_without_secrets(
     old: str, new: str, lines: tuple[str, ...]
 ) -> None:
     assert OLD.count(old) == 1

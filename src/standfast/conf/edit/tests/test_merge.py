@@ -94,7 +94,9 @@ def test_moved_resource_is_moved_in_the_new_version_too() -> None:
         ),
     ],
 )
-def test_what_both_have_changed_is_told_and_the_own_change_counts(mine: str, theirs: str, told: str) -> None:
+def test_what_both_have_changed_is_reported_and_the_own_change_counts(
+    mine: str, theirs: str, told: str
+) -> None:
     merged = merge(read(), read(mine), read(theirs))
     assert len(merged.conflicts) == 1
     assert told in merged.conflicts[0]
@@ -102,7 +104,7 @@ def test_what_both_have_changed_is_told_and_the_own_change_counts(mine: str, the
     assert changed <= outline(merged.text)
 
 
-def test_conflict_tells_no_password() -> None:
+def test_conflict_reports_no_password() -> None:
     mine, theirs = (set_attributes(read(), PDU, {"passwd": word}).text for word in ("one", "two"))
     merged = merge(read(), read(mine), read(theirs))
     assert merged.conflicts == ("fence device pdu: passwd is now ****, but **** in your draft",)

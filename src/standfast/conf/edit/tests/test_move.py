@@ -144,7 +144,7 @@ FILE = """\
         ),
     ],
 )
-def test_moved_element_takes_its_comments_along_and_is_indented_anew(
+def test_moved_element_takes_its_comments_along_and_is_reindented(
     move: tuple[str, str, str | None], lines: str
 ) -> None:
     head, tail = FILE.splitlines(True)[:2], FILE.splitlines(True)[-2:]

@@ -80,7 +80,7 @@ def test_device_is_not_asked_for_what_others_do_not_need() -> None:
     assert findings('name="d" port="1"', 'name="d" port="2"', d=PDU, machine=MACHINE) == []
 
 
-def test_what_an_agent_fails_without_is_told_once() -> None:
+def test_what_an_agent_fails_without_is_reported_once() -> None:
     (line,) = findings('name="d"', 'name="d"', d='agent="fence_apc"', machine=MACHINE)
     assert line.startswith("f:2:")
     assert "fence_apc fails without ipaddr, login, passwd, port" in line
@@ -95,7 +95,7 @@ def test_what_an_agent_fails_without_is_told_once() -> None:
         ("fence_mcdata", "it was discontinued without a replacement"),
     ],
 )
-def test_agent_of_old_is_told_with_its_successor(agent: str, words: str) -> None:
+def test_obsolete_agent_is_reported_with_its_successor(agent: str, words: str) -> None:
     (line,) = findings('name="d"', d=f'agent="{agent}"', machine=MACHINE)
     assert words in line
     assert "did you mean" not in line
@@ -107,18 +107,18 @@ def test_program_that_is_no_fence_agent_is_told(agent: str) -> None:
     assert f"{agent} is not run, because fence agent names must begin with fence_" in line
 
 
-def test_fencing_by_hand_alone_is_told_to_be_no_production() -> None:
+def test_manual_fencing_alone_is_reported_as_unfit_for_production() -> None:
     (line,) = findings('name="d"', 'name="d"', d='agent="fence_manual"')
     assert "not suitable for production" in line
 
 
-def test_person_as_the_last_resort_is_well() -> None:
+def test_manual_fencing_as_the_last_resort_is_accepted() -> None:
     last = '<fence><method name="last"><device name="hand"/></method></fence>'
     found = findings('name="d" port="1"', inside=last, d=PDU, hand='agent="fence_manual"')
     assert [line for line in found if "production" in line] == []
 
 
-def test_watchdogs_alone_are_told_to_be_nothing_for_two_nodes() -> None:
+def test_watchdogs_alone_are_reported_as_insufficient_for_two_nodes() -> None:
     steps = ['name="d"'] * 3
     assert findings(*steps, d='agent="fence_watchdog"') == []
     (line,) = findings(*steps[:2], d='agent="fence_watchdog"')
@@ -133,12 +133,12 @@ def test_watchdogs_alone_are_told_to_be_nothing_for_two_nodes() -> None:
         ('<cman/><quorumd model="net" host="arbiter"/>', "with a quorum device"),
     ],
 )
-def test_watchdogs_are_told_to_be_nothing_where_a_lost_node_may_go_on(cman: str, why: str) -> None:
+def test_watchdogs_are_reported_as_insufficient_if_a_lost_node_may_keep_running(cman: str, why: str) -> None:
     found = findings(*['name="d"'] * 4, d='agent="fence_watchdog"', cman=cman)
     assert [line for line in found if f"fence_watchdog never fences {why}" in line] != []
 
 
-def test_access_that_nothing_gives_back_is_told() -> None:
+def test_missing_unfencing_is_reported() -> None:
     scsi = 'agent="fence_scsi" key_value="hash"'
     (line,) = findings('name="d"', d=scsi)
     assert 'fence device "d" (fence_scsi) revokes storage access' in line
@@ -147,7 +147,7 @@ def test_access_that_nothing_gives_back_is_told() -> None:
 
 
 @pytest.mark.parametrize("action", ["reboot", "on"])
-def test_action_that_would_give_access_back_in_a_fencing_is_told(action: str) -> None:
+def test_action_that_would_give_access_back_in_a_fencing_is_reported(action: str) -> None:
     back = '<unfence><device name="d" action="on"/></unfence>'
     steps = (f'name="d" port="1" action="{action}"', 'name="d" port="2"')
     switch = 'agent="fence_ifmib" ipaddr="10.1.4.20"'
@@ -175,7 +175,7 @@ def test_what_an_agent_does_is_known_from_its_own_words() -> None:
         (3, 3, "<cman/>", ""),
     ],
 )
-def test_time_to_start_that_no_machine_keeps_is_told(nodes: int, delay: int, cman: str, told: str) -> None:
+def test_unrealistically_short_start_time_is_reported(nodes: int, delay: int, cman: str, told: str) -> None:
     names = "".join(f'<clusternode name="n{n}" nodeid="{n}"/>' for n in range(1, nodes + 1))
     daemon = f'<fence_daemon post_join_delay="{delay}"/>'
     text = (

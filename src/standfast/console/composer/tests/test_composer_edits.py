@@ -203,7 +203,7 @@ def test_edit_is_judged_by_what_it_breaks_itself() -> None:
     assert find_new_errors(read(), read(unknown)) == ()
 
 
-def test_new_warnings_are_told_apart_from_old_ones() -> None:
+def test_new_warnings_are_distinguished_from_old_ones() -> None:
     document = read()
     assert find_new_warnings(document, document) == ()
     lonely = remove_element(document, "clusternodes:/clusternode:vapp1/fence:").text

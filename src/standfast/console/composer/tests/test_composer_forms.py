@@ -319,7 +319,7 @@ VALUES = {
     ],
     ids=lambda value: value if isinstance(value, str) else value.name,
 )
-def test_form_says_truly_when_a_setting_is_in_force(section: object, name: str) -> None:
+def test_form_says_truly_when_a_setting_is_active(section: object, name: str) -> None:
     """As conf/corosync/reload.py judges the change itself."""
     chosen = next(one for one in SECTIONS if one is section)
     old = read(

@@ -48,7 +48,7 @@ def shown(answer: tuple[int, str]) -> str:
         ("/configuration/2/difference", ("-", "/bin/sleep 99998", "+", "/bin/sleep 99988")),
     ],
 )
-def test_page_tells_what_the_node_has_said(visitor: Visitor, path: str, texts: tuple[str, ...]) -> None:
+def test_page_reports_what_the_node_has_said(visitor: Visitor, path: str, texts: tuple[str, ...]) -> None:
     page = shown(visitor.get(ONE + path))
     assert [text for text in texts if text not in page] == []
 

@@ -35,7 +35,7 @@ def look(visitor: Visitor, path: str) -> html.HtmlElement:
     return html.fromstring(text)
 
 
-def test_first_page_tells_what_is_wrong_in_all_clusters_worst_first(visitor: Visitor) -> None:
+def test_first_page_reports_what_is_wrong_in_all_clusters_worst_first(visitor: Visitor) -> None:
     page = look(visitor, "/")
     assert page.findtext(".//h1") == "3 critical problems"
     words = [text.split()[0] for text in texts(page, "head")]
@@ -119,7 +119,7 @@ def test_cluster_that_is_stopped_offers_to_start_its_nodes(tmp_path: Path) -> No
     ]
 
 
-def test_silent_node_is_told_by_its_age(visitor: Visitor) -> None:
+def test_silent_node_is_reported_by_its_age(visitor: Visitor) -> None:
     rows = look(visitor, "/clusters/votus/nodes").xpath("//tr[contains(@class, 'old')]")
     assert [row.get("data-key") for row in rows] == ["vapp3"]
     assert "95 s ago" in rows[0].text_content()
@@ -135,13 +135,13 @@ def test_cluster_of_which_nobody_tells_any_more_is_shown_as_it_was(tmp_path: Pat
 @pytest.mark.parametrize(
     "path", ["/clusters/nix", "/clusters/votus/nodes/nix", "/clusters/votus/services/nix"]
 )
-def test_what_is_not_there_is_told(visitor: Visitor, path: str) -> None:
+def test_what_is_not_there_is_reported(visitor: Visitor, path: str) -> None:
     status, text = visitor.get(path)
     assert status == 404
     assert "does not exist" in text
 
 
-def test_service_is_not_said_to_be_gone_while_nobody_tells_of_services(tmp_path: Path) -> None:
+def test_service_is_not_reported_to_be_gone_while_nobody_tells_of_services(tmp_path: Path) -> None:
     assert IN_TROUBLE.status
     untold = replace(IN_TROUBLE, services=(), status=replace(IN_TROUBLE.status, services=None))
     status, text = Visitor(tmp_path, (untold,), NOW_MS).get("/clusters/votus/services/service:web")

@@ -38,7 +38,7 @@ def test_a_program_that_stood_still_does_not_blame_corosync_or_itself() -> None:
     assert liveness.check_timeouts(100, TOKEN_MS, beats=False) is None
 
 
-def test_a_ring_that_does_not_form_is_said_once_and_again_when_it_was_whole_meanwhile() -> None:
+def test_a_ring_that_does_not_form_is_reported_once_and_again_when_it_was_whole_meanwhile() -> None:
     liveness = CorosyncLiveness("vapp1", 0)
     (text,) = watch(liveness, 3 * RING_TOKENS, beats=True)
     assert "corosync has delivered nothing for 6 s" in text

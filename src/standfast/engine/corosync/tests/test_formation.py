@@ -75,7 +75,7 @@ def test_a_daemon_that_hangs_is_left_out_and_learns_it_before_anything_else(seed
     assert broken_promises(m.witness for m in group.everyone) == []
 
 
-def test_what_comes_after_the_group_has_changed_is_not_of_the_old_view_and_is_said_again() -> None:
+def test_what_comes_after_the_group_has_changed_is_not_of_the_old_view_and_is_resent() -> None:
     group, (one, two) = together(1, ONE, TWO)
     one.send(b"on its way")
     (part,) = one.unordered
@@ -134,7 +134,7 @@ def test_a_newcomer_does_not_wait_for_a_daemon_that_others_know_to_hang() -> Non
     assert last_view(one).members == last_view(two).members == (1, 2)
 
 
-def test_one_daemon_that_misses_another_is_enough_to_go_on_without_it() -> None:
+def test_one_daemon_that_misses_another_is_enough_to_continue_without_it() -> None:
     group, (one, two, three) = together(1, ONE, TWO, THREE)
     three.is_frozen = True
     for _ in range(TURNS_MISSED_MAX + 1):
@@ -161,7 +161,7 @@ def test_a_daemon_that_hangs_while_a_ring_forms_is_not_waited_for_for_ever_and_i
     assert last_view(one).hosts == (1, 2)
 
 
-def test_what_a_daemon_says_in_a_view_that_the_others_have_left_is_said_again_when_it_is_back() -> None:
+def test_what_a_daemon_says_in_a_view_that_the_others_have_left_is_resent_when_it_is_back() -> None:
     group, (one, two, three) = together(1, ONE, TWO, THREE)
     three.is_frozen = True
     for _ in range(TURNS_MISSED_MAX + 1):
@@ -267,7 +267,7 @@ def test_a_long_message_is_whole_although_its_parts_are_interrupted(seed: int) -
 
 
 @pytest.mark.parametrize("leaver", [ONE, TWO])
-def test_a_daemon_that_began_anew_in_its_process_can_leave(leaver: NodeId) -> None:
+def test_a_daemon_that_restarted_in_its_process_can_leave(leaver: NodeId) -> None:
     group = ProcessGroup(Random(1), 2, keeps_pids=True)
     group.divide([{ONE, TWO}])
     other = group.start(NodeId(3 - leaver))

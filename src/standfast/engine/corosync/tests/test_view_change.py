@@ -94,7 +94,7 @@ def test_two_who_were_left_behind_see_the_others_go_and_come() -> None:
     assert (between.members, view.joined) == ((ONE, TWO), (THREE, FOUR))
 
 
-def test_a_daemon_that_began_anew_was_away_and_its_machine_was_not() -> None:
+def test_a_daemon_that_restarted_was_away_and_its_machine_was_not() -> None:
     between, view = views(
         ONE,
         old(ONE, TWO, THREE),

@@ -30,7 +30,7 @@ def test_the_same_step_from_the_same_count_is_taken_a_few_times() -> None:
     assert tries(VoteRetries(), 3) == TRIES_MAX
 
 
-def test_another_count_or_another_table_begins_anew() -> None:
+def test_another_count_or_another_table_resets_it() -> None:
     retries = VoteRetries()
     tries(retries, 3)
     assert tries(retries, 4) == TRIES_MAX

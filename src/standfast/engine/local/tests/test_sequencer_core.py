@@ -157,7 +157,7 @@ def test_a_daemon_that_sends_without_measure_is_sent_away() -> None:
     assert two.outlet.is_closed
 
 
-def test_a_daemon_that_is_turned_away_is_told_and_so_are_the_others() -> None:
+def test_a_daemon_that_is_turned_away_is_notified_and_so_are_the_others() -> None:
     exchange, one, two = pair()
     second = daemon(exchange, TWO)
     (refusal,) = second.told(frames.Refusal)

@@ -45,7 +45,7 @@ def test_our_own_agents_are_always_there_and_cannot_be_replaced(tmp_path: Path) 
     assert agents.programs["ip"].path == "ip"
 
 
-def test_first_folder_wins(tmp_path: Path) -> None:
+def test_first_directory_wins(tmp_path: Path) -> None:
     first = put(tmp_path / "one", "lamp.sh", LAMP % "lamp")
     put(tmp_path / "two", "lamp.sh", LAMP % "lamp")
     assert found(tmp_path / "one", tmp_path / "two") == {"lamp": str(first)}
@@ -75,7 +75,7 @@ def test_programs_for_fencing_are_not_even_asked(tmp_path: Path) -> None:
     assert not (tmp_path / "restarts-the-machine").exists()
 
 
-def test_folder_that_is_not_there_has_no_agents(tmp_path: Path) -> None:
+def test_directory_that_is_not_there_has_no_agents(tmp_path: Path) -> None:
     assert found(tmp_path / "missing") == {}
 
 
@@ -86,7 +86,7 @@ def test_agent_that_says_nothing_for_ever_is_given_up(tmp_path: Path) -> None:
 
 
 @pytest.mark.system
-def test_daemon_that_begins_anew_waits_for_all_agents_together_and_knows_what_they_said(
+def test_daemon_that_restarts_waits_for_all_agents_together_and_knows_what_they_said(
     tmp_path: Path,
 ) -> None:
     notes, folder = tmp_path / "notes", tmp_path / "agents"
@@ -103,7 +103,7 @@ def test_daemon_that_begins_anew_waits_for_all_agents_together_and_knows_what_th
 
 
 @pytest.mark.parametrize("kind", ["nginx", "Redis", "cron"])
-def test_agent_of_an_administrator_goes_on_running_where_a_later_release_has_one_of_its_type(
+def test_agent_of_an_administrator_continues_running_where_a_later_release_has_one_of_its_type(
     tmp_path: Path, kind: str
 ) -> None:
     path = put(tmp_path, "mine.sh", LAMP % kind)

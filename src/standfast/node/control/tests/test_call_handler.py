@@ -147,7 +147,7 @@ def test_node_that_is_no_member_yet_cannot_be_removed_and_says_so(tmp_path: Path
     assert "try again in a moment" in answer.text
 
 
-def test_node_without_quorum_leaves_alone_and_tells_what_becomes_of_its_votes(tmp_path: Path) -> None:
+def test_node_without_quorum_leaves_alone_and_reports_what_becomes_of_its_votes(tmp_path: Path) -> None:
     around = Around()
     said = answers(without_quorum(), around, tmp_path, LeaveCluster(remove=True), GetStatus())
     assert isinstance(said[0], Progress)
@@ -169,7 +169,7 @@ def test_node_without_quorum_leaves_alone_and_tells_what_becomes_of_its_votes(tm
         (Phase.STOPPING, True),
     ],
 )
-def test_daemon_does_not_begin_anew_while_agents_are_at_work(
+def test_daemon_does_not_restart_while_agents_are_at_work(
     tmp_path: Path, phase: Phase, is_torn: bool
 ) -> None:
     node, around = starting(), Around()

@@ -28,7 +28,7 @@ def needs(state: ClusterState, new: Cluster) -> tuple[str, ...]:
     return tuple(need for need in plan.needs if need.startswith("fix line"))
 
 
-def test_resource_that_will_be_left_out_is_told_once() -> None:
+def test_duplicate_resource_is_reported_once() -> None:
     story = ClusterStory()
     for command in ("nodes 1 2 3", "service web", "begin"):
         story.narrator(command)

@@ -32,7 +32,7 @@ WAIT = "import sys; print('ready', flush=True); sys.stdin.read()"
         (["--secret", "geheim", "community=geheim", "name=ipmi"], "--secret **** community=**** name=ipmi"),
     ],
 )
-def test_who_asked_is_told_with_host_and_command_and_without_secrets(words: list[str], told: str) -> None:
+def test_who_asked_is_reported_with_host_and_command_and_without_secrets(words: list[str], told: str) -> None:
     environment = {
         "PATH": os.environ["PATH"],
         "SSH_CONNECTION": "10.1.4.9 50000 10.1.4.1 22",
@@ -62,7 +62,7 @@ def asking(words: Sequence[str], environment: Mapping[str, str]) -> Iterator[str
         ).text
 
 
-def test_program_in_python_is_told_as_it_was_typed(tmp_path: Path) -> None:
+def test_program_in_python_is_reported_as_it_was_typed(tmp_path: Path) -> None:
     program = tmp_path / "clusvcadm"
     program.write_text("import os, sys; print(os.getpid(), flush=True); sys.stdin.read()")
     with asking([sys.executable, "-u", str(program), "-r", "web"], {}) as said:
@@ -129,13 +129,13 @@ else:
             )
 
 
-def test_user_without_a_name_is_told_by_number() -> None:
+def test_user_without_a_name_is_reported_by_number() -> None:
     process = subprocess.Popen(["true"])
     process.wait()
     assert identify_caller(PeerCredentials(pid=process.pid, uid=54321, gids=frozenset())).text == "user 54321"
 
 
-def test_process_that_is_gone_is_told_by_its_user() -> None:
+def test_process_that_is_gone_is_reported_by_its_user() -> None:
     process = subprocess.Popen(["true"])
     process.wait()
     assert identify_caller(PeerCredentials(pid=process.pid, uid=0, gids=frozenset())).text == "root"

@@ -4,7 +4,7 @@ from standfast.node.corosync.knet_links import describe_reachability
 from standfast.wire.health import WarningFields
 
 
-def test_nothing_is_said_where_all_are_heard() -> None:
+def test_nothing_is_reported_where_all_are_heard() -> None:
     assert describe_reachability(["vapp2", "vapp3"], []) is None
 
 

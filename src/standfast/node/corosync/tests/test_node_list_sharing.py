@@ -185,7 +185,7 @@ def unreachable_node(address: str, port: int = 0) -> Iterator[int]:
         yield full.getsockname()[1]
 
 
-def test_nodes_without_a_way_to_them_are_told_apart_from_those_that_refuse(key: Path) -> None:
+def test_nodes_without_a_way_to_them_are_distinguished_from_those_that_refuse(key: Path) -> None:
     with unreachable_node(ADDRESS) as port:
         found = query_node_lists([("apart", ADDRESS), ("off", "127.9.9.9")], port, "c", key, limit_s=3.0)
     assert found.unreachable == {"apart"}
@@ -221,13 +221,13 @@ def test_file_that_is_not_ours_is_not_taken(tmp_path: Path, key: Path) -> None:
         assert query_node_lists([("n1", ADDRESS)], port, "c", key).newest is None
 
 
-def test_nobody_there_is_nothing_told(key: Path) -> None:
+def test_unreachable_node_gives_no_list(key: Path) -> None:
     with socket.socket() as probe:
         probe.bind((ADDRESS, 0))
         assert query_node_lists([("n1", ADDRESS)], probe.getsockname()[1], "c", key).newest is None
 
 
-def test_who_answers_anything_else_is_not_believed(key: Path) -> None:
+def test_malformed_answer_is_ignored(key: Path) -> None:
     with socket.create_server((ADDRESS, 0)) as server:
 
         def answer() -> None:

@@ -38,7 +38,7 @@ def test_a_node_with_another_address_is_told_how_it_comes_back() -> None:
         choose_startup_conf(THREE, NODES[2], conf(1, 2, 13), told(conf(1, 2, 3), 1, 2))
 
 
-def test_exchanged_addresses_are_named_with_the_file_to_mend() -> None:
+def test_exchanged_addresses_are_named_with_the_file_to_repair() -> None:
     with pytest.raises(RefusedError) as refusal:
         choose_startup_conf(THREE, NODES[1], conf(3, 2, 1), told(conf(1, 2, 3), 1, 3))
     assert "vapp1 is 10.0.0.3 here and 10.0.0.1 there; vapp3 is 10.0.0.1 here and 10.0.0.3 there" in str(
@@ -47,8 +47,9 @@ def test_exchanged_addresses_are_named_with_the_file_to_mend() -> None:
     assert "fix /etc/hosts on this node" in str(refusal.value)
 
 
-def test_the_address_of_a_node_that_does_not_run_keeps_nobody_out() -> None:
-    choose_startup_conf(THREE, NODES[1], conf(1, 2, 13), told(conf(1, 2, 3), 1))
+def test_changed_address_of_a_stopped_node_does_not_prevent_a_start() -> None:
+    own = conf(1, 2, 13)
+    assert choose_startup_conf(THREE, NODES[1], own, told(conf(1, 2, 3), 1))[0] == own
 
 
 def test_what_is_told_are_the_addresses_that_corosync_uses() -> None:

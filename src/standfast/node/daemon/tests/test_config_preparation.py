@@ -76,7 +76,7 @@ def test_nothing_long_is_left_for_the_moment_of_the_change() -> None:
     assert long_calls(state, trees) == set()
 
 
-def test_trees_are_built_anew_where_an_agent_has_come_since() -> None:
+def test_trees_are_rebuilt_where_an_agent_has_come_since() -> None:
     agents = {kind: agent for kind, agent in BUILTIN_AGENTS.items() if kind != "ip"}
     trees, cluster = ServiceDefinitions(agents), staged().requests[0].cluster
     trees.activate(cluster)

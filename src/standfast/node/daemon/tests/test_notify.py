@@ -49,7 +49,7 @@ def test_each_notice_has_its_line(address: str) -> None:
         assert said == [b"WATCHDOG=1", b"EXTEND_TIMEOUT_USEC=15000000", b"STOPPING=1"]
 
 
-def test_status_is_one_line_and_said_again_only_when_it_is_another(tmp_path: Path) -> None:
+def test_status_is_one_line_and_reported_again_only_when_it_is_another(tmp_path: Path) -> None:
     with manager(str(tmp_path / "n")) as listener, closing(SystemdNotifier(str(tmp_path / "n"))) as notifier:
         notifier.send_status("waiting for quorum")
         notifier.send_status("waiting for quorum")
@@ -67,7 +67,9 @@ def test_without_a_service_manager_nothing_is_sent() -> None:
 
 
 @pytest.mark.parametrize("address", ["/nonexistent/notify", "vsock:2:1234", f"/{'x' * 200}"])
-def test_address_where_nobody_listens_is_said_once(address: str, caplog: pytest.LogCaptureFixture) -> None:
+def test_address_where_nobody_listens_is_reported_once(
+    address: str, caplog: pytest.LogCaptureFixture
+) -> None:
     with caplog.at_level(logging.WARNING), closing(SystemdNotifier(address)) as notifier:
         notifier.send_ready()
         notifier.send_keepalive()

@@ -27,7 +27,7 @@ def told(*texts: str) -> list[str]:
     return [remark.text for event in events if isinstance(event, HealthChecked) for remark in event.remarks]
 
 
-def test_disk_that_was_nearly_full_is_told_again_when_it_is_full() -> None:
+def test_disk_that_was_nearly_full_is_reported_again_when_it_is_full() -> None:
     assert told("/srv is 97 % full", "/srv is full") == ["/srv is 97 % full", "/srv is full"]
 
 

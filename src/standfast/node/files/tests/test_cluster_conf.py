@@ -65,7 +65,7 @@ def test_file_that_is_no_cluster_conf_is_replaced(tmp_path: Path) -> None:
     assert path.read_text() == NEW
 
 
-def test_full_disk_is_told_and_changes_nothing(tmp_path: Path) -> None:
+def test_full_disk_is_reported_and_changes_nothing(tmp_path: Path) -> None:
     path = tmp_path / "cluster.conf"
     path.write_text(OLD)
     with longest_file(10):
@@ -74,18 +74,18 @@ def test_full_disk_is_told_and_changes_nothing(tmp_path: Path) -> None:
     assert (path.read_text(), names(tmp_path)) == (OLD, ["cluster.conf"])
 
 
-def test_folder_that_is_not_there_is_told(tmp_path: Path) -> None:
+def test_directory_that_is_not_there_is_reported(tmp_path: Path) -> None:
     path = tmp_path / "etc" / "cluster.conf"
     assert write_config(path, NEW, 5, "vapp1") == f"{path}: cannot be written: No such file or directory"
 
 
-def test_folder_that_is_none_is_told(tmp_path: Path) -> None:
+def test_path_that_is_not_a_directory_is_reported(tmp_path: Path) -> None:
     (tmp_path / "etc").write_text("a file in the way")
     path = tmp_path / "etc" / "cluster.conf"
     assert write_config(path, NEW, 5, "vapp1") == f"{path}: cannot be written: Not a directory"
 
 
-def test_nodes_that_share_a_folder_do_not_use_each_others_temporary_files(tmp_path: Path) -> None:
+def test_nodes_that_share_a_directory_do_not_use_each_others_temporary_files(tmp_path: Path) -> None:
     path = tmp_path / "cluster.conf"
     path.write_text(OLD)
     (tmp_path / f".cluster.conf.new.vapp2.{os.getpid()}").write_text("another node's")
@@ -114,7 +114,7 @@ def test_another_document_than_the_proposed_one_can_be_taken(tmp_path: Path) -> 
     assert names(tmp_path) == ["cluster.conf", "cluster.conf.old"]
 
 
-def test_nodes_that_share_the_folder_all_take_what_was_proposed(tmp_path: Path) -> None:
+def test_nodes_that_share_the_directory_all_take_what_was_proposed(tmp_path: Path) -> None:
     path = tmp_path / "cluster.conf"
     path.write_text(OLD)
     for node in ("vapp1", "vapp2"):
@@ -134,7 +134,7 @@ def test_document_that_cannot_be_put_beside_the_file_leaves_nothing(tmp_path: Pa
     assert names(tmp_path) == ["cluster.conf"]
 
 
-def test_node_that_is_second_in_a_shared_folder_does_not_keep_the_new_file_as_the_old_one(
+def test_node_that_is_second_in_a_shared_directory_does_not_keep_the_new_file_as_the_old_one(
     tmp_path: Path,
 ) -> None:
     path = tmp_path / "cluster.conf"

@@ -39,7 +39,7 @@ def test_version_that_is_kept_already_is_left_alone(tmp_path: Path) -> None:
     assert (tmp_path / "3.conf").stat().st_ino == inode
 
 
-def test_oldest_versions_go_and_the_one_in_force_never_does(tmp_path: Path) -> None:
+def test_oldest_versions_go_and_the_active_one_never_does(tmp_path: Path) -> None:
     (tmp_path / "notes.conf").touch()
     for version in range(10, 10 + VERSIONS_MAX):
         archive_version(tmp_path, version, conf(version))

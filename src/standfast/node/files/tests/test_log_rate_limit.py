@@ -12,7 +12,7 @@ def told(*reasons: str) -> list[str]:
     return said
 
 
-def test_same_failure_is_said_ever_more_seldom_with_its_count() -> None:
+def test_same_failure_is_reported_ever_more_seldom_with_its_count() -> None:
     assert told(*["full"] * 8) == [
         "full",
         "full; still failing after 2 attempts in 5 s",
@@ -25,5 +25,5 @@ def test_same_failure_is_said_ever_more_seldom_with_its_count() -> None:
     ]
 
 
-def test_another_failure_and_one_after_a_success_are_said_at_once() -> None:
+def test_another_failure_and_one_after_a_success_are_reported_at_once() -> None:
     assert told("full", "gone", "", "gone") == ["full", "gone", "", "gone"]

@@ -121,7 +121,7 @@ def test_what_a_slow_disk_keeps_waiting_is_bounded_and_what_follows_can_be_playe
     assert found[-1].after.session.state == told[12][0].after.session.state
 
 
-def test_folder_that_cannot_be_written_costs_the_record_only_and_is_told_once(
+def test_directory_that_cannot_be_written_costs_the_record_only_and_is_reported_once(
     tmp_path: Path, reel: Reel, caplog: pytest.LogCaptureFixture
 ) -> None:
     (tmp_path / "record").write_text("a file where the folder should be")
@@ -130,7 +130,7 @@ def test_folder_that_cannot_be_written_costs_the_record_only_and_is_told_once(
     assert [r.message for r in caplog.records] == ["record.not-written"]
 
 
-def test_record_goes_on_when_the_folder_can_be_written_again(
+def test_record_continues_when_the_directory_can_be_written_again(
     tmp_path: Path, reel: Reel, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     caplog.set_level("INFO")
@@ -204,6 +204,6 @@ def test_what_is_no_record_gets_a_sentence(tmp_path: Path, content: bytes, sente
     assert sentence in remarks[0]
 
 
-def test_folder_without_a_record_is_an_error(tmp_path: Path) -> None:
+def test_directory_without_a_record_is_an_error(tmp_path: Path) -> None:
     with pytest.raises(OSError, match="no records in this directory"):
         RecordReader(tmp_path)

@@ -37,13 +37,13 @@ def test_last_sign_outlasts_the_daemon_and_says_whether_it_ended_in_order(tmp_pa
     assert ended.ended
 
 
-def test_damaged_sign_and_a_folder_that_is_not_there_are_no_trouble(tmp_path: Path) -> None:
+def test_damaged_sign_and_a_directory_that_is_not_there_are_no_trouble(tmp_path: Path) -> None:
     (tmp_path / HEARTBEAT_FILE).write_text("{")
     assert read_last_liveness_record(tmp_path) is None
     LivenessWriter(tmp_path / "missing", create_heartbeat_record(ME, None)).record_shutdown()
 
 
-def test_daemon_that_starts_tells_when_its_machine_lost_its_power() -> None:
+def test_daemon_that_starts_reports_when_its_machine_lost_its_power() -> None:
     def told(at_ms: int, boot: str, *, ended: bool = False) -> tuple[int, int, int]:
         line = build_daemon_started_line(
             ME, HeartbeatRecord(boot_id=BootId(boot), at_ms=at_ms, ended=ended), NOW_MS
@@ -69,7 +69,7 @@ def test_daemon_under_a_wrong_name_has_not_looked_after_the_services_of_its_mach
     assert len(mine.others) == 1
 
 
-def test_loss_of_power_is_told_once_though_the_daemon_ran_for_another_cluster_since() -> None:
+def test_loss_of_power_is_reported_once_though_the_daemon_ran_for_another_cluster_since() -> None:
     mine = replace(create_heartbeat_record(ME, None), boot_id=BootId("boot-0"), at_ms=NOW_MS - 60_000)
     other = replace(create_heartbeat_record(replace(ME, cluster="d"), mine), at_ms=NOW_MS - 4_000)
     line = build_daemon_started_line(ME, other, NOW_MS)

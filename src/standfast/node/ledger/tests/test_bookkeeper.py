@@ -72,7 +72,7 @@ def events(lines: list[LedgerLine]) -> list[str]:
     return [line.event for line in lines]
 
 
-def test_what_the_log_says_is_written_once_and_what_the_node_alone_saw_is_told(tmp_path: Path) -> None:
+def test_what_the_log_says_is_written_once_and_what_the_node_alone_saw_is_reported(tmp_path: Path) -> None:
     book = Book(tmp_path, machine("begin 1 2", "time 60000", "dies 2"))
     lines = book.write()
 
@@ -112,7 +112,7 @@ def test_loss_of_which_the_log_tells_late_has_the_time_at_which_this_node_missed
     assert absent.list_backdated_host_losses([lost], 90_000, late) == ()
 
 
-def test_new_configuration_is_told_with_what_it_has_changed_and_without_passwords(tmp_path: Path) -> None:
+def test_new_configuration_is_reported_with_what_it_has_changed_and_without_passwords(tmp_path: Path) -> None:
     book = Book(tmp_path, machine("begin", "update by=1 version=2"))
     device = '<fencedevice name="p" agent="fence_apc" passwd="{}"/>'
     texts = (CONF.format(1, 3, device.format("geheim")), CONF.format(2, 4, device.format("heimlich")))

@@ -334,14 +334,14 @@ def test_node_that_read_something_late_learns_when_it_was(tmp_path: Path) -> Non
     assert ring.ledgers[ONE].read(0, 2 * now_ms())[0] == first
 
 
-def test_nothing_is_said_where_nobody_hears_it_or_nobody_decides(tmp_path: Path) -> None:
+def test_nothing_is_reported_where_nobody_hears_it_or_nobody_decides(tmp_path: Path) -> None:
     for commands in (("fencing by hand", "cut 1 2,3"), ("nodes 1", "begin")):
         ring = Ring(tmp_path, *commands)
         ring.play(partial(_say, ring))
         assert ring.said == []
 
 
-def test_nothing_is_said_before_the_node_takes_part(tmp_path: Path) -> None:
+def test_nothing_is_reported_before_the_node_is_an_active_member(tmp_path: Path) -> None:
     ring = Ring(tmp_path)
     now = ring.participant(ONE)
     state = now.session.state

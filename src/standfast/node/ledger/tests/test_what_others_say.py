@@ -54,7 +54,7 @@ def test_node_that_leaves_in_order_is_not_missed() -> None:
     assert describe_lost_members(left.session, first(world).session) == ""
 
 
-def test_clock_that_is_far_away_is_told_once_and_again_when_it_is_right(tmp_path: Path) -> None:
+def test_clock_that_is_far_away_is_reported_once_and_again_when_it_is_right(tmp_path: Path) -> None:
     told: list[tuple[str, str, str]] = []
     world = story()
 

@@ -187,7 +187,7 @@ def test_only_a_process_that_has_the_lock_is_taken_for_the_daemon(place: NodePat
     assert find_lock_holder(place.lock) is None
 
 
-def test_daemon_that_begins_anew_and_has_no_lock_yet_is_found(
+def test_daemon_that_restarts_and_has_no_lock_yet_is_found(
     place: NodePaths, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("ANEW", "1")

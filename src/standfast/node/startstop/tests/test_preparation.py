@@ -12,7 +12,7 @@ CONF = """\
 """
 
 
-def test_corosync_is_not_prepared_for_a_node_below_a_folder(tmp_path: Path) -> None:
+def test_corosync_is_not_prepared_for_a_node_below_a_directory(tmp_path: Path) -> None:
     conf = tmp_path / "etc/cluster/cluster.conf"
     conf.parent.mkdir(parents=True)
     key = tmp_path / "key"

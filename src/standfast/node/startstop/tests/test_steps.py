@@ -32,7 +32,7 @@ def told(teller: ProgressReporter, *readings: float) -> None:
     teller.report_success("it is up")
 
 
-def test_person_sees_a_line_for_each_step_as_the_scripts_of_old_printed_it() -> None:
+def test_person_sees_a_line_for_each_step_as_the_scripts_of_rhcs_printed_it() -> None:
     out, err = io.StringIO(), io.StringIO()
     told(TextReporter(out, err), 0.0, 0.4, 1.0, 13.34)
     assert out.getvalue() == (

@@ -120,13 +120,13 @@ def test_a_report_has_the_bytes_that_clients_know(tmp_path) -> None:
         (module("storage", "report"), "3", ""),
     ],
 )
-def test_what_cannot_be_done_is_told(tmp_path, call, progress, said) -> None:
+def test_what_cannot_be_done_is_reported(tmp_path, call, progress, said) -> None:
     told = asyncio.run(in_batches(tmp_path, Diary(), lambda batches: carried_out(batches, batch_of(call))))
     assert progresses(told) == [progress]
     assert said in serialize_document(told).decode()
 
 
-def test_a_restart_goes_on_where_the_batch_was(tmp_path) -> None:
+def test_a_restart_continues_where_the_batch_was(tmp_path) -> None:
     diary = Diary()
 
     async def begin(batches):
@@ -145,7 +145,7 @@ def test_a_restart_goes_on_where_the_batch_was(tmp_path) -> None:
     assert diary.entries == ["first", "third"]
 
 
-def test_who_was_told_the_end_finds_the_batch_no_more(tmp_path) -> None:
+def test_batch_is_forgotten_once_its_end_was_reported(tmp_path) -> None:
     async def work(batches):
         number = batches.start_batch(batch_of(entry("x")), "me")
         assert not batches.is_over(number)

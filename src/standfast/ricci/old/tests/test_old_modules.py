@@ -115,7 +115,7 @@ def test_a_file_that_cannot_be_used_is_refused(node, conf, because) -> None:
     assert not node.conf.exists()
 
 
-def test_what_was_wrong_before_can_be_mended_step_by_step(node) -> None:
+def test_what_was_wrong_before_can_be_repaired_step_by_step(node) -> None:
     node.conf.parent.mkdir(parents=True)
     node.conf.write_text(CONF.format("****"))
     set_conf(node, CONF.format("****").replace('"2"', '"3"'))
@@ -162,7 +162,7 @@ def test_whether_the_node_is_a_guest(node, script, kind) -> None:
     )
 
 
-def test_the_daemons_of_old_are_parts_of_ours(node) -> None:
+def test_rhcs_daemons_map_to_parts_of_our_daemon(node) -> None:
     node.has_program("systemctl")
     service = ServiceModule(node.machine).functions
     wanted = build_xml_list_variable(

@@ -94,7 +94,7 @@ def test_a_client_that_says_goodbye_is_forgotten_first() -> None:
     assert asked(STRANGER, "unauthenticate") == (Answer(ResultCode.DONE),)
 
 
-def test_what_came_of_a_batch_is_told() -> None:
+def test_what_came_of_a_batch_is_reported() -> None:
     assert step(KNOWN, BatchReported(BATCH))[1] == (Answer(ResultCode.DONE, (BATCH,)),)
     assert step(KNOWN, BatchReported(None))[1] == (Answer(ResultCode.BATCH_UNKNOWN),)
     assert step(KNOWN, EffectFailed())[1] == (Answer(ResultCode.INTERNAL_ERROR),)

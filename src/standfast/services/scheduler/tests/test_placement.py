@@ -134,7 +134,7 @@ def test_scores_are_those_of_the_original() -> None:
 
 
 @given(neighbourhoods(), records_named("service:b"))
-def test_place_that_was_given_counts_as_if_all_were_counted_anew(
+def test_place_that_was_given_counts_as_if_all_were_recounted(
     around: PlacementContext, placed: ServiceRecord
 ) -> None:
     records = tuple(placed if r.name == placed.name else r for r in around.records)

@@ -37,7 +37,7 @@ def test_failures_are_counted_with_the_last_words() -> None:
     )
 
 
-def test_count_begins_anew_after_a_quiet_hour() -> None:
+def test_count_is_reset_after_a_quiet_hour() -> None:
     fail_counts = increment_fail_count((), FAILED, 1000)
     (fail_count,) = increment_fail_count(fail_counts, FAILED, 1001 + FAIL_COUNT_EXPIRY_S)
     assert (fail_count.times, fail_count.since_s) == (1, 1001 + FAIL_COUNT_EXPIRY_S)

@@ -71,7 +71,7 @@ def test_page_of_a_service_leads_to_its_form(visitor: Visitor) -> None:
     assert (status, link) == (200, f"{HERE}/service?service=web")
 
 
-def test_plan_tells_what_is_doubtful(visitor: Visitor) -> None:
+def test_plan_reports_what_is_doubtful(visitor: Visitor) -> None:
     visitor.send(f"{HERE}/remove", at="clusternodes:/clusternode:vapp1/fence:/method:single")
     plan = words(html.fromstring(visitor.get("/clusters/votus/configuration/plan")[1]))
     assert "1 new warning Line" in plan

@@ -36,7 +36,7 @@ def judged(*steps: Step) -> RuleOutcome:
     return check_restart_is_harmless((*CALM, *steps)).judgement
 
 
-def test_restart_from_which_nothing_follows_is_well() -> None:
+def test_restart_without_effect_is_accepted() -> None:
     assert judged(DOWN, UP) is RuleOutcome.HELD
 
 

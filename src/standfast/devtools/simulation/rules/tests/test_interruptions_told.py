@@ -42,7 +42,7 @@ RESTART = (
 )
 
 
-def test_interruption_that_is_told_is_well() -> None:
+def test_reported_interruption_is_accepted() -> None:
     told = line(10_010, "service.stopping"), line(14_010, "service.started")
     assert judged(RESTART, *told) is RuleOutcome.HELD
 
@@ -51,7 +51,7 @@ def test_interruption_that_is_not_told_is_found() -> None:
     assert judged(RESTART) is RuleOutcome.BROKEN
 
 
-def test_interruption_that_is_told_as_too_short_is_found_unless_that_is_stated_as_unsure() -> None:
+def test_interruption_that_is_reported_as_too_short_is_found_unless_that_is_stated_as_unsure() -> None:
     back = line(14_010, "service.started")
     assert judged(RESTART, line(12_000, "service.stopping"), back) is RuleOutcome.BROKEN
     assert judged(RESTART, line(12_000, "service.stopping", unsure_ms=2000), back) is RuleOutcome.HELD
