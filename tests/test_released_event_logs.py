@@ -9,8 +9,9 @@ from tests.support.releases import COMMITS, extract_release
 
 from standfast.ledger.incident_text import summarize_incident
 from standfast.ledger.incidents import build_incidents
+from standfast.ledger.migration import read_events
 from standfast.ledger.report import build_report
-from standfast.wire.ledger import merge_log_lines, read_lines
+from standfast.wire.ledger import merge_log_lines
 
 pytestmark = pytest.mark.computing
 
@@ -39,7 +40,7 @@ def test_crash_and_lost_node_are_two_incidents(release: int, tmp_path: Path) -> 
         (sys.executable, "-c", SIMULATION.format(package=package, faults=faults)), cwd=source
     )
 
-    incidents = build_incidents(build_report(merge_log_lines(read_lines(log)), 0, 120_000))
+    incidents = build_incidents(build_report(merge_log_lines(read_events(log)), 0, 120_000))
 
     crash, loss = (one for one in incidents if not one.is_planned)
     assert (crash.origin, crash.services) == ("service:s0", {"service:s0", "service:s1"})  # s1 depends on s0

@@ -14,7 +14,6 @@ ALLOWED = {
         "messages/instance_names.py",
     },  # a frozen layout
     r"\b(?:split_remedy|parse_warning_text)\b": {"wire/health.py"},
-    r"\bfind_failure_cause\b": {"cluster/explanation/service_cause.py"},  # if the protocol has no fields
     r"\bdecode_agent_message\b": {  # where an agent's output enters the daemon
         "wire/health.py",
         "node/daemon/storage/dlm_subsystem.py",
@@ -32,27 +31,20 @@ ALLOWED = {
 LEGACY = {
     "alerting/legacy_failures.py",
     "alerting/legacy_status.py",
-    "ledger/legacy/causes.py",
     "messages/legacy_crashes.py",
     "ledger/legacy/report.py",
-    "ledger/legacy/text.py",
+    "ledger/frozen_texts.py",
+    "ledger/migration.py",
     "wire/legacy/reasons.py",
     "wire/legacy/warnings.py",
 }
 """The readers of what earlier releases have written. A module's name does not make it one."""
 
 FALLBACKS = {
-    "cluster/explanation/cman_status.py": {"parse_fence_agents"},
     "console/pages/editor/version_pages.py": {"complete_config_change"},
     "console/pages/node_query_pages.py": {"strip_placement_choice"},
     "console/pages/timeline_events.py": {"CAUSE_MS", "complete_report"},
-    "devtools/demos/demo_output.py": {"parse_fence_outcome"},
-    "ledger/absences.py": {"is_departure_request"},
-    "ledger/causes.py": {"infer_service_cause", "is_operator_decision", "parse_attribute_name"},
-    "ledger/incident_text.py": {"is_operator_decision"},
     "ledger/incidents.py": {"complete_report"},
-    "ledger/line_fields.py": {"text"},
-    "node/control/caller_identity.py": {"parse_requester"},
 }
 """All that other modules take from ledger/legacy. Give an event a field instead of extending this."""
 
@@ -78,6 +70,19 @@ def test_no_further_module_reads_the_text_of_an_event(sources: dict[str, str]) -
     }
     assert used
     assert [(path, name) for path, name in used if name not in FALLBACKS.get(path, ())] == []
+
+
+def test_frozen_texts_gain_no_further_reader(sources: dict[str, str]) -> None:
+    """Give an event a field instead of extending this list."""
+    assert {path for path, source in sources.items() if "ledger.frozen_texts" in source} == {
+        "cluster/explanation/cman_status.py",
+        "devtools/demos/demo_output.py",
+        "ledger/absences.py",
+        "ledger/causes.py",
+        "ledger/incident_text.py",
+        "ledger/line_fields.py",
+        "node/control/caller_identity.py",
+    }
 
 
 def test_no_current_message_has_the_words_that_are_reworded(sources: dict[str, str]) -> None:

@@ -13,6 +13,7 @@ from standfast.cli.ledger.report_text import render_report_text
 from standfast.cli.services.status import render_storage_summary
 from standfast.cli.services.wait import assess_progress
 from standfast.cli.storage.status import render_overview
+from standfast.ledger.migration import migrate_line
 from standfast.ledger.report import build_report
 from standfast.monitoring.metrics import render_node_metrics
 from standfast.monitoring.tests.looks import look, service
@@ -83,8 +84,15 @@ def events(tmp_path: Path) -> list[LedgerLine]:
     for items in ([MOUNT], [BLOCKED_MOUNT], [BLOCKED_MOUNT, FAILED_DISK], [MOUNT, FAILED_DISK, GROUP]):
         recorder.record_storage(items)
     return [
-        LedgerLine(
-            id=str(n), at_ms=1000 * n, event=line.event, subject=line.subject, text=line.text, node="vapp1"
+        migrate_line(
+            LedgerLine(
+                id=str(n),
+                at_ms=1000 * n,
+                event=line.event,
+                subject=line.subject,
+                text=line.text,
+                node="vapp1",
+            )
         )
         for n, line in enumerate(history.list_last(10), 1)
     ]
@@ -108,7 +116,7 @@ def test_report_shows_the_recorded_periods(events: list[LedgerLine]) -> None:
 def test_period_ends_when_its_node_is_fenced(
     events: list[LedgerLine], node: str, how: str, until_ms: int | None
 ) -> None:
-    fenced = LedgerLine(id="9", at_ms=5000, event="fence.done", subject=node, text=how)
+    fenced = LedgerLine(id="9", at_ms=5000, event="fence.done", subject=node, outcome=how)
     assert build_report([*events, fenced], 0, 9000).storage[-1].until_ms == until_ms
 
 

@@ -5,10 +5,11 @@ from msgspec.structs import replace
 from standfast.disclosure.public_events import make_event_public, make_history_line_public
 from standfast.disclosure.public_fields import withhold_private_fields
 from standfast.disclosure.public_status import make_status_public
+from standfast.ledger.migration import read_events
 from standfast.wire.control.event_log import EventLogLines
 from standfast.wire.control.locks import ClusterEvent
 from standfast.wire.control.protocol import Answer, Failure, History, Status, StatusUpdate
-from standfast.wire.ledger import encode_line, read_lines
+from standfast.wire.ledger import encode_line
 
 
 def make_answer_public(answer: Answer) -> Answer:
@@ -23,7 +24,7 @@ def make_answer_public(answer: Answer) -> Answer:
         case ClusterEvent():
             return make_history_line_public(answer)
         case EventLogLines():
-            lines = map(make_event_public, read_lines(answer.text.encode()))
+            lines = map(make_event_public, read_events(answer.text.encode()))
             return replace(answer, text=b"".join(map(encode_line, lines)).decode())
         case Failure():  # `fields` has the same words as `text`
             return answer

@@ -86,7 +86,7 @@ def shorten_command(command: str) -> str:
 
 def _has_public_text(line: LedgerLine) -> bool:
     """Return True for a failed fencing that has used no device."""
-    return is_missing_fence_method(line) and not line.attempt and line.has_fields
+    return is_missing_fence_method(line) and not line.attempt
 
 
 def _make_service_event_public(line: LedgerLine, public: LedgerLine) -> LedgerLine:

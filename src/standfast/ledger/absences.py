@@ -11,9 +11,9 @@ from msgspec.structs import replace
 from standfast.ledger.causes import REACTION_MS, find_full_stop_request, trace_causes
 from standfast.ledger.fencing_timeline import find_last_alive_ms
 from standfast.ledger.freezes import find_maintenance_periods
+from standfast.ledger.frozen_texts import is_departure_request
 from standfast.ledger.last_alive import LastAliveIndex, ServiceEndTime
-from standfast.ledger.legacy.text import is_departure_request
-from standfast.ledger.line_fields import get_expelling_service, get_reason, get_request, is_fencing_due
+from standfast.ledger.line_fields import get_expelling_service, get_reason, is_fencing_due
 from standfast.ledger.sentences import describe_root_cause
 from standfast.ledger.service_state import UP, Interruption
 from standfast.ledger.split_brain import exclude_discarded_events
@@ -275,7 +275,7 @@ def _find_stop_request(first: LedgerLine, from_ms: int, lines: Sequence[LedgerLi
         if line.event == "operator.refused":
             refused.add(line.request)
         elif (line.event, line.subject) == ("operator.asked", first.subject) and line.request not in refused:
-            if get_request(line)[0] == RequestKind.RECORD_FAILED_FENCING:
+            if line.operation == RequestKind.RECORD_FAILED_FENCING:
                 break
             if not line.told_by and is_departure_request(line.text, has_left=has_left):
                 return line.request
@@ -299,7 +299,7 @@ def _find_restart_request(
     end = len(lines) if until_ms is None else bisect_left(lines, until_ms, key=attrgetter("at_ms"))
     request = None
     for line in (line for line in lines[start:end] if line.subject == first.subject):
-        is_restart = line.event == "operator.asked" and get_request(line)[0] == RequestKind.RESTART_DAEMON
+        is_restart = line.event == "operator.asked" and line.operation == RequestKind.RESTART_DAEMON
         if is_restart and line.at_ms <= first.at_ms:
             request = line
         elif line.event in ("member.online", "member.lost", "operator.refused") or is_fencing_due(line):

@@ -6,9 +6,9 @@ from itertools import takewhile
 
 from standfast.conf.instances import get_configured_name
 from standfast.ids import ServiceName
-from standfast.ledger.legacy.causes import infer_service_cause
-from standfast.ledger.legacy.text import is_operator_decision, parse_attribute_name
-from standfast.ledger.line_fields import get_reason, get_request
+from standfast.ledger.frozen_texts import is_operator_decision, parse_attribute_name
+from standfast.ledger.inferred_causes import infer_service_cause
+from standfast.ledger.line_fields import get_reason
 from standfast.ledger.service_state import STATES, UP
 from standfast.wire.ledger import (
     DAEMON_STARTED,
@@ -292,7 +292,7 @@ def _get_eviction_reason(line: LedgerLine) -> Reason:
 
 def _is_displacing(line: LedgerLine, eviction: Reason, node: str) -> bool:
     """Return True if the line is about the service for which another one has to leave `node`."""
-    is_sent = line.event == "operator.asked" and get_request(line)[1] == node
+    is_sent = line.event == "operator.asked" and line.target == node
     if eviction.code is ReasonCode.NEEDS_SEPARATION and (is_sent or line.event in STATES):
         return get_configured_name(ServiceName(line.subject)) in str(eviction.arguments["service"]).split()
     return is_sent and eviction.code is ReasonCode.NEEDS_CAPACITY

@@ -8,10 +8,6 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.ledger.line_fields import (
-    get_fence_failure,
-    get_fence_outcome,
-    get_fencing_node,
-    get_observation,
     is_fencing_due,
     is_missing_fence_method,
 )
@@ -204,9 +200,10 @@ def _build_detection_phase(loss: LedgerLine, near: Sequence[LedgerLine], *, is_p
 
 def _describe_observation(line: LedgerLine) -> str:
     """Return a node's observation without its leading node name, which is displayed separately."""
+    observation = line.detail or line.text
     if line.event in ("quorum.lost", "daemon.woke"):
-        return describe_event(replace(line, subject="", text=get_observation(line))).lstrip()
-    return describe_event(line) if line.event == "daemon.ended" else get_observation(line)
+        return describe_event(replace(line, subject="", text=observation)).lstrip()
+    return describe_event(line) if line.event == "daemon.ended" else observation
 
 
 def _list_attempts(lines: Sequence[LedgerLine]) -> tuple[Attempt, ...]:
@@ -216,11 +213,11 @@ def _list_attempts(lines: Sequence[LedgerLine]) -> tuple[Attempt, ...]:
         if line.event == "fence.began":
             if is_running:
                 found.pop()  # it was abandoned without a result
-            found.append(Attempt(at_ms=line.at_ms, by=get_fencing_node(line)))
+            found.append(Attempt(at_ms=line.at_ms, by=line.source))
         elif is_running and is_missing_fence_method(line):
             found.pop()  # no device was tried
         elif is_running and (is_done or line.event == "fence.failed"):
-            words = line.words or ("" if is_done else get_fence_failure(line)[1])
+            words = line.words or ("" if is_done else line.detail)
             by = line.node or found[-1].by
             found[-1] = replace(found[-1], by=by, ended_ms=line.at_ms, is_done=is_done, words=words)
         if is_done:
@@ -233,7 +230,7 @@ def _list_phases(
 ) -> list[FencingPhase]:
     """Split the time from the node's loss to the end of the fencing, or to now, into phases."""
     until_ms = now_ms if done is None else done.at_ms
-    if not attempts and done is not None and get_fence_outcome(done)[0] == "external":
+    if not attempts and done is not None and done.outcome == "external":
         return [FencingPhase(until_ms - loss.at_ms, "until the operator's fencing was complete")]
     if not attempts:
         return [FencingPhase(until_ms - loss.at_ms, "without an attempt (post_fail_delay, or no quorum)")]

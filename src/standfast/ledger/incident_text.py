@@ -9,8 +9,8 @@ from standfast.conf.instances import get_configured_name, is_copy
 from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence
 from standfast.ledger.causes import NODE_RETURNS
+from standfast.ledger.frozen_texts import is_operator_decision
 from standfast.ledger.incidents import GAP_MS, Incident
-from standfast.ledger.legacy.text import is_operator_decision
 from standfast.ledger.line_fields import is_missing_fence_method
 from standfast.ledger.partial_periods import PartialPeriod
 from standfast.ledger.report import (

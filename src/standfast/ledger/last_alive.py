@@ -9,7 +9,7 @@ from operator import attrgetter
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.ledger.line_fields import get_fence_outcome, select_period
+from standfast.ledger.line_fields import select_period
 from standfast.wire.ledger import DAEMON_STARTED, DAEMONLESS, MISSED, STOPPED_ALONE, WOKE, LedgerLine
 
 SOON_MS = 1000  # losses are logged within this time after quorum returns
@@ -161,7 +161,7 @@ class LastAliveIndex:
 def is_successful_fencing(line: LedgerLine) -> bool:
     """Return True if a node was fenced. The cluster records an operator's fencing only after it has missed the node."""
     if line.event == "fence.done":
-        return get_fence_outcome(line)[0] not in _UNFENCED
+        return line.outcome not in _UNFENCED
     return line.event == "fence.by-hand-success"
 
 

@@ -3,9 +3,10 @@
 from collections.abc import Sequence
 
 from standfast.ledger.freezes import find_maintenance_periods, list_active_freezes
+from standfast.ledger.migration import read_events
 from standfast.ledger.service_state import STATES
 from standfast.ledger.split_brain import exclude_discarded_events
-from standfast.wire.ledger import STANDBY_EVENTS, LedgerLine, merge_log_lines, read_lines
+from standfast.wire.ledger import STANDBY_EVENTS, LedgerLine, merge_log_lines
 
 _FORGOTTEN = "service.forgotten"
 _UP_EVENTS = frozenset({"service.started", "member.online"})
@@ -23,7 +24,7 @@ def find_last_states(before: Sequence[LedgerLine], data: bytes, until_ms: int) -
         for text in data.split(b"\n")
         if b'"service.' in text or b'"member.' in text or b'"maintenance.' in text or b'drained"' in text
     )
-    older = (line for line in read_lines(b"\n".join(texts)) if line.at_ms < until_ms)
+    older = (line for line in read_events(b"\n".join(texts)) if line.at_ms < until_ms)
     kept: dict[str, tuple[LedgerLine, ...]] = {}
     ordered = exclude_discarded_events(merge_log_lines((*before, *older)))
     for line in ordered:

@@ -4,7 +4,6 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from standfast.ledger.line_fields import get_fence_outcome
 from standfast.wire.ledger import LedgerLine
 
 
@@ -13,14 +12,13 @@ def apply_late_fence_results(lines: Iterable[LedgerLine]) -> list[LedgerLine]:
     corrected = list(lines)
     rejoined: dict[str, int] = {}
     for index, line in enumerate(corrected):
-        if line.event == "fence.done" and get_fence_outcome(line)[0] == "member":
+        if line.event == "fence.done" and line.outcome == "member":
             rejoined[line.subject] = index
         elif line.event == "fence.learned" and (done := rejoined.pop(line.subject, None)) is not None:
-            outcome, detail = get_fence_outcome(line)
             corrected[done] = replace(
                 corrected[done],
-                outcome=outcome,
-                detail=detail,
+                outcome=line.outcome,
+                detail=line.detail,
                 node=line.node,
                 words=line.words,
                 took_ms=line.took_ms,

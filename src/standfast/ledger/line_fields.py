@@ -1,10 +1,10 @@
-"""Reads the values of an event log line from its fields, or from its text if an earlier release wrote it."""
+"""Derives values from the fields of event log lines."""
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from operator import attrgetter
 
-from standfast.ledger.legacy import text as legacy_text
+from standfast.ledger.frozen_texts import parse_service_text
 from standfast.wire.control.fencing import NO_METHOD_TEXT
 from standfast.wire.ledger import LedgerLine, Requester, RequestKind
 from standfast.wire.reason_encoding import decode_reason
@@ -23,9 +23,7 @@ _OPERATION_TEMPLATES = {
 
 def get_reason(line: LedgerLine) -> Reason:
     """Return the reason for a service's state or a node's loss."""
-    if line.reason or line.has_fields:
-        return extract_stop_reason(decode_reason(line.reason)) if line.reason else NO_REASON
-    return extract_stop_reason(decode_reason(legacy_text.split_service_text(line.text)[1]))
+    return extract_stop_reason(decode_reason(line.reason)) if line.reason else NO_REASON
 
 
 def extract_stop_reason(reason: Reason) -> Reason:
@@ -43,21 +41,7 @@ def get_expelling_service(line: LedgerLine) -> str:
 
 def get_migration_route(line: LedgerLine) -> str:
     """Return "from NODE to NODE" for a `service.migrating` line, or "on NODE" once the guest has left its source."""
-    if line.source:
-        return f"from {line.source} to {line.node}"
-    return f"on {line.node}" if line.has_fields else legacy_text.split_service_text(line.text)[0]
-
-
-def get_fencing_node(line: LedgerLine) -> str:
-    """Return the node that runs the attempt of a `fence.began` line."""
-    return line.source or legacy_text.parse_fencing_node(line.text)
-
-
-def get_fence_failure(line: LedgerLine) -> tuple[str, str]:
-    """Return "attempt NUMBER" and the failure from a `fence.failed` line."""
-    if line.attempt:
-        return f"attempt {line.attempt}", line.detail
-    return legacy_text.parse_fence_failure(line.text)
+    return f"from {line.source} to {line.node}" if line.source else f"on {line.node}"
 
 
 def is_missing_fence_method(line: LedgerLine) -> bool:
@@ -70,62 +54,15 @@ def is_fencing_due(line: LedgerLine) -> bool:
     return line.event == "fence.began" or is_missing_fence_method(line)
 
 
-def get_fence_outcome(line: LedgerLine) -> tuple[str, str]:
-    """Return `Fencing.how` and the details from a `fence.done` line."""
-    return (line.outcome, line.detail) if line.outcome else legacy_text.parse_fence_outcome(line.text)
-
-
-def get_message(line: LedgerLine, text: str) -> str:
-    """Return the agent's own message if the line reports a failed agent call, and otherwise `text`, which quotes it."""
-    return line.detail or text if line.has_fields else legacy_text.strip_agent_call(text)
-
-
-def get_storage_detail(line: LedgerLine) -> str:
-    """Return the explanation of a storage event, or "" if it has none."""
-    return line.detail if line.has_fields else legacy_text.parse_storage_detail(line)
-
-
-def get_problem(line: LedgerLine) -> str:
-    """Return the problem from a `daemon.ended` or `quorum.lost` line, without the remedy."""
-    return line.detail or line.text if line.has_fields else legacy_text.parse_problem(line)
-
-
-def get_observation(line: LedgerLine) -> str:
-    """Return the text of a local event without its observer's name."""
-    return line.detail or line.text if line.has_fields else legacy_text.parse_observation(line)
-
-
-def get_refusal(line: LedgerLine) -> str:
-    """Return the text of an `operator.refused` line without the remedies for a failed stop."""
-    return line.detail or line.text if line.has_fields else legacy_text.strip_failed_stop_advice(line.text)
-
-
-def get_refusal_code(line: LedgerLine) -> str:
-    """Return the error code of an `operator.refused` line, or "" if it has none."""
-    return line.outcome or legacy_text.parse_refusal_code(line.text)
-
-
-def get_new_version(line: LedgerLine) -> int:
-    """Return the version that a `config.activated` line activates, or 0 if it is unknown."""
-    return line.version or legacy_text.parse_new_version(line.text)
-
-
 def get_requester_fields(line: LedgerLine) -> Requester:
     """Return who made the request of an `operator.asked` line."""
-    return line.requester or (legacy_text.parse_requester(line.operator) if line.operator else Requester())
-
-
-def get_request(line: LedgerLine) -> tuple[str, str]:
-    """Return the operation and the target node of an `operator.asked` line."""
-    if line.has_fields:
-        return line.operation, line.target
-    return legacy_text.parse_request(line.subject, line.text)
+    return line.requester or Requester()
 
 
 def describe_operation(line: LedgerLine) -> str:
     """Return the request of an `operator.asked` line in the words of today's commands."""
-    operation, target = get_request(line)
-    return format_operation(operation, f"{line.subject} to {target}" if target else line.subject) or line.text
+    subject = f"{line.subject} to {line.target}" if line.target else line.subject
+    return format_operation(line.operation, subject) or line.text
 
 
 def format_operation(operation: str, subject: str) -> str:
@@ -142,7 +79,7 @@ def find_start_node(lines: Sequence[LedgerLine], service: str, at_ms: int, text:
     )
     if nearest := min(starts, key=lambda line: abs(line.at_ms - at_ms), default=None):
         return nearest.node
-    return "" if any(line.has_fields for line in lines) else legacy_text.parse_service_node(text)
+    return "" if lines else parse_service_text(text)[1]  # 0.1.0 has left a history, but no event log
 
 
 def select_period(lines: Sequence[LedgerLine], from_ms: int, until_ms: int) -> Sequence[LedgerLine]:

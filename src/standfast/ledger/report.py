@@ -18,13 +18,7 @@ from standfast.ledger.clone_shortfalls import Shortfall, clip_interruption, find
 from standfast.ledger.interruptions import find_interruptions
 from standfast.ledger.line_fields import (
     describe_operation,
-    get_fence_failure,
-    get_fence_outcome,
-    get_message,
-    get_new_version,
     get_reason,
-    get_refusal,
-    get_refusal_code,
     get_requester_fields,
     is_fencing_due,
     is_missing_fence_method,
@@ -465,7 +459,7 @@ def _build_outage(
         start_error=get_service_reason(interruption.first)
         if get_reason(interruption.first).code is ReasonCode.START_FAILED
         else "",
-        resource_error=get_message(interruption.first, interruption.first.text)
+        resource_error=(interruption.first.detail or interruption.first.text)
         if interruption.first.event == PART_DOWN and causes[0].id == interruption.first.id
         else "",
         root_event=causes[0].event,
@@ -526,7 +520,7 @@ def _list_fencings(lines: Sequence[LedgerLine], since_ms: int) -> tuple[Fencing,
             if line.event == "fence.done":
                 ended.append((open_ones.pop(line.subject), line))
                 rejoined.pop(line.subject, None)
-        elif line.event == "fence.done" and get_fence_outcome(line)[0] == "external":
+        elif line.event == "fence.done" and line.outcome == "external":
             # An operator fenced the node before the cluster had missed it.
             ended.append(([replace(line, event="fence.victim", text="an operator asked for it")], line))
     ended += [(told, rejoined.get(node)) for node, told in open_ones.items()]
@@ -548,7 +542,7 @@ def _should_report_fencing(told: Sequence[LedgerLine]) -> bool:
 def _build_fencing(told: Sequence[LedgerLine], ended: LedgerLine | None, users: Mapping[str, str]) -> Fencing:
     first, how, is_cancelled = told[0], "", False
     if ended is not None and ended.event == "fence.done":
-        how, is_cancelled = describe_event(ended), get_fence_outcome(ended)[0] in ("member", "left")
+        how, is_cancelled = describe_event(ended), ended.outcome in ("member", "left")
     elif ended is not None:
         how, is_cancelled = UNRECORDED_FENCING, True
     return Fencing(
@@ -557,7 +551,7 @@ def _build_fencing(told: Sequence[LedgerLine], ended: LedgerLine | None, users: 
         ended_ms=None if ended is None else ended.at_ms,
         why=first.text,
         is_cancelled=is_cancelled,
-        is_confirmed=ended is not None and not is_cancelled and get_fence_outcome(ended)[0] == "override",
+        is_confirmed=ended is not None and not is_cancelled and ended.outcome == "override",
         how=how,
         by=""
         if ended is None or is_cancelled
@@ -565,7 +559,7 @@ def _build_fencing(told: Sequence[LedgerLine], ended: LedgerLine | None, users: 
         attempts=tuple(
             Step(
                 line.at_ms,
-                f"{get_fence_failure(line)[0]} by {line.node} failed: {line.words or line.text}",
+                f"attempt {line.attempt} by {line.node} failed: {line.words or line.text}",
             )
             for line in told
             if line.event == "fence.failed" and not is_missing_fence_method(line)
@@ -608,7 +602,7 @@ def _build_config_change(line: LedgerLine, asked: Mapping[str, LedgerLine]) -> N
         changes=line.words,
         summary=line.detail,
         node="" if by is None else by.node,
-        version=get_new_version(line),
+        version=line.version,
         previous_version=line.previous_version,
         request=request,
         caller="" if by is None else get_requester(by),
@@ -625,8 +619,8 @@ def _build_operator_action(line: LedgerLine, refusal: LedgerLine | None) -> Oper
         subject=line.subject,
         text=line.text,
         refusal="" if refusal is None else refusal.text,
-        failure="" if refusal is None else get_refusal(refusal),
-        error_code="" if refusal is None else get_refusal_code(refusal),
+        failure="" if refusal is None else refusal.detail or refusal.text,
+        error_code="" if refusal is None else refusal.outcome,
         operation=describe_operation(line),
         user=user,
         request=line.request,

@@ -8,10 +8,7 @@ from standfast.conf.instances import is_primary
 from standfast.ledger.line_fields import (
     describe_operation,
     format_operation,
-    get_fence_outcome,
-    get_message,
     get_migration_route,
-    get_problem,
     get_reason,
     get_requester_fields,
     is_missing_fence_method,
@@ -127,7 +124,7 @@ def describe_event(line: LedgerLine, it: str = "it") -> str:
     if line.event == "member.lost":
         text = str(get_reason(line))
     elif line.event in ("daemon.ended", "quorum.lost"):  # the advice that follows no longer applies
-        text = get_problem(line)
+        text = line.detail or line.text
     return known.format(
         it=it,
         subject=line.subject,
@@ -135,7 +132,7 @@ def describe_event(line: LedgerLine, it: str = "it") -> str:
         text=text,
         words=(line.words or line.text)
         if line.event == "fence.failed"
-        else get_message(line, line.words or line.text),
+        else (line.detail or line.words or line.text),
     )
 
 
@@ -202,9 +199,9 @@ def describe_root_cause(chain: Sequence[LedgerLine]) -> str:
 
 def get_service_reason(line: LedgerLine) -> str:
     """Return the reason for a service event, preferring the agent's message; "" if there is none."""
-    if line.has_fields and line.event in _WITHOUT_REASON:
+    if line.event in _WITHOUT_REASON:
         return line.text
-    return get_message(line, line.words or str(get_reason(line)))
+    return line.detail or line.words or str(get_reason(line))
 
 
 def _get_failed_action(line: LedgerLine) -> str:
@@ -214,7 +211,7 @@ def _get_failed_action(line: LedgerLine) -> str:
 
 
 def _describe_fencing_result(line: LedgerLine) -> str:
-    how, text = get_fence_outcome(line)
+    how, text = line.outcome, line.detail
     if how in _FENCED:
         return _FENCED[how].format(subject=line.subject)
     by = f" by {line.node}" if line.node else ""

@@ -9,7 +9,6 @@ from standfast.ledger.causes import trace_causes
 from standfast.ledger.freezes import list_active_freezes
 from standfast.ledger.line_fields import (
     describe_operation,
-    get_fence_outcome,
     get_reason,
     get_requester_fields,
 )
@@ -233,11 +232,7 @@ def _explain_node_unavailable(lines: Sequence[LedgerLine], node: str) -> str | N
     own = [line for line in reversed(lines) if line.subject == node]
     is_there = next((line for line in own if line.event in (*_ABSENT, "member.online", "fence.done")), None)
     drained = next((line for line in own if line.event in ("node.drained", "node.undrained")), None)
-    if (
-        is_there is not None
-        and is_there.event == "fence.done"
-        and (how := get_fence_outcome(is_there)[0]) != "member"
-    ):
+    if is_there is not None and is_there.event == "fence.done" and (how := is_there.outcome) != "member":
         is_declared = how == "override"
         return (
             f"{'an operator had declared it off' if is_declared else 'it was fenced'}, and it had not "

@@ -5,7 +5,6 @@ from collections.abc import Iterable
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.ledger.line_fields import get_fence_outcome, get_storage_detail
 from standfast.wire.ledger import DAEMON_STARTED, LedgerLine
 from standfast.wire.storage import EVENT_PREFIX, PROBLEM_CONDITIONS
 
@@ -43,7 +42,7 @@ def find_storage_periods(
                     node=line.node,
                     condition=condition,
                     from_ms=line.at_ms,
-                    why=get_storage_detail(line),
+                    why=line.detail,
                 )
         elif ongoing and _ends_observation(line):
             keys = [key for key in ongoing if key[0] == line.subject]
@@ -57,5 +56,5 @@ def find_storage_periods(
 
 def _ends_observation(line: LedgerLine) -> bool:
     if line.event == "fence.done":
-        return get_fence_outcome(line)[0] != "member"
+        return line.outcome != "member"
     return line.event in {DAEMON_STARTED, "daemon.ended", "member.left"}

@@ -12,7 +12,6 @@ from standfast.alerting.prometheus_format import Sample
 from standfast.ledger.absences import exclude_refuted_losses, find_absences
 from standfast.ledger.clone_outages import merge_clone_outages
 from standfast.ledger.interruptions import find_interruptions
-from standfast.ledger.line_fields import get_fence_outcome
 from standfast.ledger.unknown_time import find_unknown_periods
 from standfast.wire.control.protocol import Status
 from standfast.wire.control.status_rows import list_all_rows
@@ -79,7 +78,7 @@ def compute_history_statistics(lines: Sequence[LedgerLine], since_ms: int = 0) -
 
 def is_node_fenced_event(line: LedgerLine) -> bool:
     """Whether a line says that a node was fenced, by a device or by an operator."""
-    return line.event == "fence.done" and is_fenced_outcome(get_fence_outcome(line)[0])
+    return line.event == "fence.done" and is_fenced_outcome(line.outcome)
 
 
 def is_fenced_outcome(how: str) -> bool:

@@ -13,6 +13,7 @@ from pathlib import Path
 from standfast.errors import UnreachableError
 from standfast.ledger.last_states import find_last_states
 from standfast.ledger.late_fence_results import apply_late_fence_results
+from standfast.ledger.migration import read_events
 from standfast.ledger.operator_calls import merge_operator_calls
 from standfast.ledger.probed_losses import correct_probed_losses
 from standfast.linux.control_client import send_daemon_request
@@ -38,9 +39,7 @@ def read_ledger(
     found: list[ledger.LedgerLine] = []
     with suppress(UnreachableError):
         for part in ledger.select_log_files(_list_file_names(directory), since_ms, until_ms):
-            found += ledger.read_lines(
-                _read_events_or_empty(environ_prefix, ledger.make_log_file_name(*part))
-            )
+            found += read_events(_read_events_or_empty(environ_prefix, ledger.make_log_file_name(*part)))
     lines = ledger.merge_log_lines(line for line in found if since_ms <= line.at_ms <= until_ms)
     return apply_late_fence_results(correct_probed_losses(merge_operator_calls(lines))), read_gap_file(
         directory

@@ -161,7 +161,7 @@ class LedgerLine(Struct, frozen=True, kw_only=True, omit_defaults=True):
     passed: tuple[RejectedNode, ...] = ()
     told_by: str = ""
     reason: str = ""  # the encoded Reason of a service's state or a node's loss; earlier releases have none
-    # Earlier releases have none of the following; ledger/line_fields.py then reads the values from `text`.
+    # Earlier releases have none of the following; ledger/migration.py derives them from `text`.
     wait: str = ""  # a WaitKind or a later release's value
     wanted: int = 0  # of a copy: how many copies its clone should run
     source: str = ""  # the node that fences or that a guest migrates from, or a service's old name
@@ -190,7 +190,10 @@ def encode_line(line: LedgerLine) -> bytes:
 
 
 def read_lines(data: bytes) -> list[LedgerLine]:
-    """Parse an event log file, skipping lines that are truncated (crash, full disk) or in a later release's format."""
+    """Parse an event log file, skipping lines that are truncated (crash, full disk) or in a later release's format.
+
+    The lines are returned as they are stored. To interpret them, use `read_events` of ledger/migration.py.
+    """
     found: list[LedgerLine] = []
     for text in data.split(b"\n"):
         if text:

@@ -9,7 +9,7 @@ from standfast.conf.corosync.quorum import compute_expected_votes
 from standfast.conf.model import Cluster
 from standfast.fencing.record import Fencing
 from standfast.ids import NodeId
-from standfast.ledger.legacy.text import parse_fence_agents
+from standfast.ledger.frozen_texts import parse_fence_agents
 from standfast.membership.quorum import Ballot, MembersChanged, apply_quorum_event
 from standfast.wire.control.protocol import Election, Membership, NodeState
 from standfast.wire.storage import StorageKind

@@ -36,7 +36,7 @@ from standfast.console.pages.timeline import (
 from standfast.console.pages.timeline_events import EVENTS_PER_PAGE, list_events
 from standfast.console.web.request_context import RequestContext
 from standfast.ids import ServiceName
-from standfast.ledger.legacy.text import strip_placement_choice
+from standfast.ledger.legacy.report import strip_placement_choice
 from standfast.text import format_duration
 from standfast.wire.control.protocol import History
 from standfast.wire.control.service_logs import LOGS_CALL_S_MAX, LogsOutput

@@ -17,7 +17,7 @@ from standfast.decoding import from_json
 from standfast.errors import StandfastError
 from standfast.lab.cluster import Node
 from standfast.lab.probe_results import Probe
-from standfast.ledger.legacy.text import parse_fence_outcome
+from standfast.ledger.frozen_texts import parse_fence_outcome
 from standfast.linux.waiting import poll
 from standfast.wire.control.protocol import LINE_BYTES_MAX, HistoryLine
 

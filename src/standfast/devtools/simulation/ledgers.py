@@ -33,6 +33,7 @@ from standfast.devtools.simulation.chronicle import (
     Step,
 )
 from standfast.ids import NodeId
+from standfast.ledger.migration import migrate_line
 from standfast.wire.ledger import WOKE, LedgerLine, merge_log_lines
 
 LATE = DetectionDelay(ms=1000, unsure_ms=100)  # the simulated engine's token timeout plus its detection delay
@@ -138,4 +139,4 @@ class SimulatedEventLogs:
         for line in lines:
             self._count += 1
             told = replace(line, id=f"{me.incarnation}.{self._count}", at_ms=now_ms, node=me.name)
-            self.lines.setdefault(me.nodeid, []).append(replace(told, told_by=me.name))
+            self.lines.setdefault(me.nodeid, []).append(migrate_line(replace(told, told_by=me.name)))

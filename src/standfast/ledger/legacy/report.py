@@ -3,8 +3,9 @@
 from msgspec.structs import replace
 
 from standfast.ledger.absences import Absence
-from standfast.ledger.legacy import text as legacy_text
+from standfast.ledger.frozen_texts import parse_requester
 from standfast.ledger.line_fields import describe_operation
+from standfast.ledger.migration import migrate_line
 from standfast.ledger.report import Fencing, NewConfig, OperatorAction, Outage, QuorumLoss, Report
 from standfast.wire.ledger import LedgerLine
 
@@ -31,13 +32,13 @@ def complete_action(action: OperatorAction) -> OperatorAction:
     if action.operation:
         return action
     line = LedgerLine(id="", at_ms=0, event="operator.asked", subject=action.subject, text=action.text)
-    requester = legacy_text.parse_requester(action.operator)
+    requester = parse_requester(action.operator)
     return replace(
         action,
-        operation=describe_operation(line),
+        operation=describe_operation(migrate_line(line)),
         user=requester.user,
         origin=requester.origin,
-        failure=legacy_text.strip_failed_stop_advice(action.refusal),
+        failure=action.refusal.partition("; it is recovered after ")[0],
     )
 
 
@@ -45,9 +46,15 @@ def complete_config_change(change: NewConfig) -> NewConfig:
     """Return a configuration change with the fields that an earlier release does not send."""
     if change.version:
         return change
-    requester = legacy_text.parse_requester(change.operator)
-    version = legacy_text.parse_new_version(change.text)
+    requester = parse_requester(change.operator)
+    line = LedgerLine(id="", at_ms=0, event="config.activated", subject="", text=change.text)
+    version = migrate_line(line).version
     return replace(change, version=version, caller=requester.caller, command=requester.command)
+
+
+def strip_placement_choice(reason: str) -> str:
+    """Return a reason from `not_on` in `standfast why --json` without the choice at the service's start."""
+    return reason.partition("; when it started: ")[0]
 
 
 def _complete_outage(outage: Outage, report: Report) -> Outage:

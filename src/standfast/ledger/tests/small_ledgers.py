@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from standfast.ledger.migration import migrate_line
 from standfast.wire.ledger import Cause, CauseKind, LedgerLine
 
 UNANSWERED = "its machine does not answer"  # as earlier releases wrote it, without a reason code
@@ -9,10 +10,16 @@ START_MS = 1_797_980_400_000
 
 
 def told(*lines: tuple[float, str, str, dict[str, object]]) -> list[LedgerLine]:
-    """Return lines, each given by its second, event, subject and further fields."""
+    """Return lines as they are read from a file, each given by its second, event, subject and further fields."""
     return [
-        LedgerLine(
-            id=f"1.1.{number}.0", at_ms=START_MS + int(at_s * 1000), event=event, subject=subject, **fields
+        migrate_line(
+            LedgerLine(
+                id=f"1.1.{number}.0",
+                at_ms=START_MS + int(at_s * 1000),
+                event=event,
+                subject=subject,
+                **fields,
+            )
         )
         for number, (at_s, event, subject, fields) in enumerate(lines)
     ]

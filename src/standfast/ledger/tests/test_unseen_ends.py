@@ -5,6 +5,7 @@ import pytest
 from standfast.ledger.absences import find_absences
 from standfast.ledger.causes import trace_causes
 from standfast.ledger.interruptions import MISSED_MS, find_interruptions
+from standfast.ledger.migration import migrate_line
 from standfast.ledger.report import build_report
 from standfast.ledger.sentences import describe_root_cause
 from standfast.ledger.service_location import locate_service
@@ -140,7 +141,7 @@ def test_service_that_is_taken_out_of_the_configuration_is_not_missed_but_one_th
 
 
 def of_log(place: str, at_s: float, event: str, subject: str, **fields: str) -> LedgerLine:
-    return LedgerLine(id=place, at_ms=int(at_s * 1000), event=event, subject=subject, **fields)
+    return migrate_line(LedgerLine(id=place, at_ms=int(at_s * 1000), event=event, subject=subject, **fields))
 
 
 def test_log_that_begins_anew_has_to_find_its_services() -> None:

@@ -198,7 +198,7 @@ def test_fencing_and_short_interruptions_are_reported_once_and_a_relocation_is_n
 
 
 def test_node_that_came_back_by_itself_was_not_fenced() -> None:
-    lines = [replace(line, text="member") for line in night() if line.event == "fence.done"]
+    lines = [replace(line, outcome="member") for line in night() if line.event == "fence.done"]
     assert list_occurrences(lines, 0) == ()
 
 

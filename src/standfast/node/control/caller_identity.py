@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from standfast.command_line.table import get_module_name
 from standfast.conf.redact_output import make_redactor
 from standfast.decoding import collapse_to_line
-from standfast.ledger.legacy.text import parse_requester
+from standfast.ledger.frozen_texts import parse_requester
 from standfast.linux.process_table import read_process_stat
 from standfast.node.control.peer_credentials import PeerCredentials
 from standfast.wire.control.rollout import PROGRAM as ROLLOUT_WORKER

@@ -10,6 +10,7 @@ from pathlib import Path
 from msgspec import json
 
 from standfast.ledger.last_states import find_last_states
+from standfast.ledger.migration import read_events
 from standfast.ledger.repeated_failures import fold_repeated_failures
 from standfast.linux.file_replacement import open_for_appending, remove_file, replace_file
 from standfast.linux.files import read_file
@@ -85,7 +86,7 @@ class EventLogFiles:
                         replace_file(path, b"".join(text for text in found if text not in texts), sync=True)
 
     def read(self, since_ms: int, until_ms: int) -> list[LedgerLine]:
-        """Return the lines from `since_ms` to `until_ms`, oldest first."""
+        """Return the lines from `since_ms` to `until_ms` as they are stored, oldest first."""
         found: list[LedgerLine] = []
         for day, number in select_log_files(self._list_file_names(), since_ms, until_ms):
             try:
@@ -210,7 +211,7 @@ class EventLogFiles:
         """
         path = self._directory / STATES_FILE
         with suppress(OSError):  # on a full disk, the old file must be removed anyway
-            before = read_lines(read_file(path)) if path.exists() else []
+            before = read_events(read_file(path)) if path.exists() else []
             kept = find_last_states(
                 before, read_file(self._directory / make_log_file_name(day, number)), (day + 1) * DAY_MS
             )

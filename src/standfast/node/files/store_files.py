@@ -1,7 +1,7 @@
 """The files that hold a node's copy of the durable store.
 
 The disk copy is fsynced, and its temporary values are marked as expired. The boot copy, in the run directory, keeps them in
-effect until the node reboots or leaves cleanly. It also has the fields that earlier releases write and read.
+effect until the node reboots or leaves cleanly.
 The disk copy has a mirror, because a node that starts alone cannot repair a damaged file from its peers.
 """
 
@@ -30,10 +30,8 @@ from standfast.cluster.store.durable_store import (
     Store,
     StoredRecord,
     StoreFile,
-    decode_value,
     encode_store,
     expire_records,
-    get_record,
     merge_stores,
     put_record,
 )
@@ -56,8 +54,8 @@ class _LegacyDrained(Struct, frozen=True):
     services: tuple[ServiceName, ...] = ()
 
 
-class _LegacyOperatorDecisions(Struct, frozen=True, kw_only=True):
-    """Operators' decisions in the format of the releases before the store."""
+class _LegacyOperatorDecisions(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Operators' decisions in the format of the releases before the store. They are converted when they are read."""
 
     disabled: tuple[str, ...] = ()
     enabled: tuple[str, ...] = ()
@@ -69,8 +67,9 @@ class _LegacyOperatorDecisions(Struct, frozen=True, kw_only=True):
 
 class _VolatileStoreFile(Struct, frozen=True):
     boot_id: BootId
-    decisions: _LegacyOperatorDecisions
-    records: Store | None = None  # None: an earlier release wrote the file
+    records: Store | None = None  # None: a release before the store wrote the file
+    # Only those releases fill it. It is written as {}, because 0.4.0 rejects a file without it.
+    decisions: _LegacyOperatorDecisions = _LegacyOperatorDecisions()
 
 
 def read_store(paths: NodePaths, boot_id: BootId) -> Store:
@@ -94,8 +93,7 @@ def write_volatile_store(paths: NodePaths, boot_id: BootId, records: Store) -> s
     """Write the boot copy without waiting for a disk, and return "" or the error."""
     try:
         files.replace_or_overwrite_file(
-            paths.decisions,
-            encode_with_checksum(_VolatileStoreFile(boot_id, _convert_to_legacy_format(records), records)),
+            paths.decisions, encode_with_checksum(_VolatileStoreFile(boot_id, records))
         )
     except OSError as failure:
         remove_volatile_store(paths)  # an outdated copy could vouch for the absence of a node that is back
@@ -185,17 +183,6 @@ def _read_store_file[T](path: Path, kind: type[T]) -> T | None:
             "decisions.unreadable", extra={"file": str(path), "reason": str(failure), "text": text}
         )
         return None
-
-
-def _convert_to_legacy_format(store: Store) -> _LegacyOperatorDecisions:
-    return _LegacyOperatorDecisions(
-        disabled=tuple(r.name for r in store if r.kind == SERVICE and r.value == DISABLED),
-        enabled=tuple(r.name for r in store if r.kind == SERVICE and r.value == ENABLED),
-        frozen=tuple(r.name for r in store if r.kind == FREEZE and r.value),
-        locked=bool(get_record(store, LOCK).value),
-        drained=tuple(drain for r in store if r.kind == DRAIN and (drain := decode_value(r, _LegacyDrained))),
-        rollout=decode_value(get_record(store, ROLLOUT), Rollout),
-    )
 
 
 def _convert_from_legacy_format(decisions: _LegacyOperatorDecisions, stored: Store) -> Store:

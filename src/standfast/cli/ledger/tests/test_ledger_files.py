@@ -11,7 +11,14 @@ LAST = 3 * DAY_MS
 
 
 def line(at_ms, **fields):
-    return LedgerLine(id=f"a.{at_ms}", at_ms=at_ms, event="service.started", subject="service:web", **fields)
+    return LedgerLine(
+        id=f"a.{at_ms}",
+        at_ms=at_ms,
+        event="service.started",
+        subject="service:web",
+        has_fields=True,
+        **fields,
+    )
 
 
 def folder(tmp_path) -> Path:

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.ids import NodeId, ServiceName
-from standfast.ledger.legacy.text import parse_requester
+from standfast.ledger.frozen_texts import parse_requester
 from standfast.ledger.operator_calls import merge_operator_calls
 from standfast.node.control.call_gate import Caller, CallGate
 from standfast.node.control.call_policy import CALL_POLICIES

@@ -82,7 +82,9 @@ def test_where_each_service_was_outlasts_the_files_that_go(
 ) -> None:
     monkeypatch.setattr(module, "PART_BYTES_MAX", 500)
     monkeypatch.setattr(module, "LEDGER_BYTES_MAX", 3000)
-    calm = LedgerLine(id="calm", at_ms=NOON, event="service.started", subject="service:calm", node="vapp1")
+    calm = LedgerLine(
+        id="calm", at_ms=NOON, event="service.started", subject="service:calm", node="vapp1", has_fields=True
+    )
     ledger = EventLogFiles(tmp_path)
     ledger.add([calm])
     for number in range(200):

@@ -10,6 +10,8 @@ from standfast.cluster.store.durable_store import (
     ABSENT,
     DISABLED,
     DRAIN,
+    FREEZE,
+    LOCK,
     SERVICE,
     YES,
     RecordVersion,
@@ -66,10 +68,24 @@ def test_reconfigure_keeps_decisions_across_a_reboot_but_vouches_for_no_absence(
     assert list_kinds_in_effect(place, "two") == [DRAIN, SERVICE]
 
 
-def test_released_format_is_read_and_written_and_supersedes_the_disk_copy(place: NodePaths) -> None:
+def test_format_before_the_store_is_converted_and_supersedes_the_disk_copy(place: NodePaths) -> None:
     place.decisions.write_text(json.dumps({"boot_id": BOOT, "decisions": RELEASED}))
-    write_volatile_store(place, BOOT, read_store(place, BOOT))
-    assert json.loads(place.decisions.read_text())["decisions"] == RELEASED
+
+    converted = read_store(place, BOOT)
+    write_volatile_store(place, BOOT, converted)
+
+    assert {(record.kind, record.name) for record in converted if record.value} == {
+        (SERVICE, "service:a"),
+        (SERVICE, "service:b"),
+        (FREEZE, "service:c"),
+        (DRAIN, "2"),
+        (LOCK, ""),
+    }
+    assert set(converted) <= set(read_store(place, BOOT))
+
+
+def test_boot_copy_has_the_member_that_the_previous_release_requires(place: NodePaths) -> None:
+    assert json.loads(place.decisions.read_text())["decisions"] == {}
 
 
 def test_damaged_copy_is_logged_and_the_other_is_used(

@@ -1,4 +1,4 @@
-"""The readers of the event log take a text apart only if an earlier release wrote it."""
+"""The readers of the event log use fields, which the lines of earlier releases get when they are loaded."""
 
 import ast
 import sys
@@ -21,14 +21,14 @@ from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.console.pages.timeline import TimelineReport
 from standfast.console.pages.timeline_events import list_events
 from standfast.ids import NodeId, ServiceName
+from standfast.ledger import frozen_texts, migration
 from standfast.ledger.fencing_timeline import find_last_fencing
-from standfast.ledger.legacy import text as legacy_text
 from standfast.ledger.report import build_report
 from standfast.ledger.sentences import describe_event, describe_step
 from standfast.node.ledger.tests.test_bookkeeper import Book
 from standfast.wire import reason_encoding
 from standfast.wire.health import AgentFailure
-from standfast.wire.ledger import PART_DOWN, LedgerLine, Requester
+from standfast.wire.ledger import PART_DOWN, LedgerLine, Requester, encode_line
 
 WEB = ServiceName("web")
 ANNA = Requester("anna", "from 10.1.4.9", "standfast service move web node2")
@@ -112,7 +112,7 @@ def list_parsers_called(read: Callable[[], object]) -> set[str]:
     def note(frame: FrameType, event: str, _: object) -> None:
         code = frame.f_code
         if event == "call" and (
-            code.co_filename == legacy_text.__file__ or code.co_name == "parse_legacy_text"
+            code.co_filename == frozen_texts.__file__ or code.co_name == "parse_legacy_text"
         ):
             called.add(code.co_name)
 
@@ -140,16 +140,17 @@ def test_no_text_of_this_release_is_parsed(lines: list[LedgerLine]) -> None:
 
 
 def test_texts_without_the_fields_give_the_same_answers(lines: list[LedgerLine]) -> None:
-    stripped = [strip_fields(line) for line in lines]
-    assert {"parse_request", "parse_requester", "parse_problem", "strip_agent_call"} <= list_parsers_called(
-        lambda: read_everything(stripped)
-    )
-    assert read_everything(stripped) == read_everything(lines)
+    stored = b"".join(encode_line(strip_fields(line)) for line in lines)
+    assert read_everything(migration.read_events(stored)) == read_everything(lines)
 
 
-def test_only_the_legacy_module_splits_the_text_of_an_event() -> None:
+def test_lines_of_this_release_are_read_unchanged(lines: list[LedgerLine]) -> None:
+    assert migration.read_events(b"".join(map(encode_line, lines))) == lines
+
+
+def test_only_the_migration_splits_the_text_of_an_event() -> None:
     root = Path(standfast.__file__).parent
-    files = [path for name in READERS for path in (root / name).glob("*.py") if path.name != "legacy_text.py"]
+    files = [path for name in READERS for path in (root / name).glob("*.py") if path.name != "migration.py"]
     found = [
         f"{path.name}:{node.lineno}"
         for path in files
