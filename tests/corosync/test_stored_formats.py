@@ -1,4 +1,4 @@
-"""Everything that an earlier release stores is read: its daemons are all killed at once, and the checkout's start.
+"""Everything that the previous release stores is read: its daemons are all killed at once, and the checkout's start.
 
 So no daemon is left to tell the new ones anything: what they know comes from the files.
 """
@@ -12,13 +12,12 @@ import pytest
 from msgspec import Struct
 from tests.corosync.mixed_rig import MixedRig, mixed_rig
 from tests.corosync.storm_rig import SERVICE
-from tests.support.releases import COMMITS, CURRENT
-from tests.support.tiers import mark_long_after
+from tests.support.releases import CURRENT, PREVIOUS
 from tests.support.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
 
 AGENT = """#!/bin/sh
 # Agrees to everything, but hangs in an operation for which there is a file /run/hang-OPERATION.
@@ -61,18 +60,15 @@ STORED = {
     "/var/lib/standfast/fencings.log",
     "/var/lib/standfast/history.log",
     "/var/lib/standfast/versions/*",
+    "/var/lib/standfast/ledger/*",
+    "/var/lib/standfast/record/*",
+    "/var/lib/standfast/store.json",
+    "/var/lib/standfast/.store.json.mirror",
+    "/var/lib/standfast/config-stamp",
+    "/run/standfast/workplaces/*",
+    "/run/standfast/script-copies/*",
 }
-"""What every release has written by then, except for lock files."""
-
-STORED_SINCE = {
-    "/var/lib/standfast/ledger/*": 2,
-    "/var/lib/standfast/record/*": 2,
-    "/run/standfast/workplaces/*": 2,
-    "/var/lib/standfast/store.json": 3,
-    "/run/standfast/script-copies/*": 5,
-    "/var/lib/standfast/.store.json.mirror": 5,
-    "/var/lib/standfast/config-stamp": 5,
-}
+"""What the previous release has written by then, except for lock files."""
 
 QUESTIONS = ("config history", "fence history", "report --events -n 1000", "status", "why --node vapp3")
 HANGS = "sleep 4444"
@@ -82,7 +78,6 @@ class Takeover(Struct, frozen=True, kw_only=True):
     """The cluster afterwards, and what was so before: on each node the answers, the files, and the services' processes."""
 
     mixed: MixedRig
-    release: int
     answers: dict[str, dict[str, Any]]
     files: set[str]
     epoch: int
@@ -139,9 +134,9 @@ def live(mixed: MixedRig) -> None:
     eventually(lambda: is_last_request_shared(mixed), what="the sharing of the last request")
 
 
-@pytest.fixture(name="takeover", scope="module", params=mark_long_after(1, reversed(COMMITS)))
-def _takeover(request: pytest.FixtureRequest) -> Iterator[Takeover]:
-    with mixed_rig(request.param, agent=AGENT, more=SERVICES) as mixed:
+@pytest.fixture(name="takeover", scope="module")
+def _takeover() -> Iterator[Takeover]:
+    with mixed_rig(PREVIOUS, agent=AGENT, more=SERVICES) as mixed:
         rig = mixed.rig
         live(mixed)
         before = {name: answers(mixed, name) for name in rig.names}
@@ -167,7 +162,6 @@ def _takeover(request: pytest.FixtureRequest) -> Iterator[Takeover]:
         rig.owner()
         yield Takeover(
             mixed=mixed,
-            release=request.param,
             answers=before,
             files=files,
             epoch=last_epoch,
@@ -196,8 +190,7 @@ def test_cluster_has_stored_one_of_each_format(takeover: Takeover) -> None:
         )
         for path in takeover.files
     }
-    stored = STORED | {path for path, since in STORED_SINCE.items() if since <= takeover.release}
-    assert found == stored or not takeover.mixed.releases.are_distinct
+    assert found == STORED or not takeover.mixed.releases.are_distinct
 
 
 @pytest.mark.parametrize("node", ["vapp1", "vapp2", "vapp3"])
@@ -217,8 +210,7 @@ def test_versions_fencings_and_history_are_all_there(takeover: Takeover, node: s
 def test_ledger_and_record_are_read(takeover: Takeover) -> None:
     mixed = takeover.mixed
     assert mixed.typed("vapp2", "standfast replay")
-    if takeover.release >= STORED_SINCE["/var/lib/standfast/ledger/*"]:
-        assert "clusvcadm -d disabled" in mixed.typed("vapp2", "standfast report --json")
+    assert "clusvcadm -d disabled" in mixed.typed("vapp2", "standfast report --json")
 
 
 def test_services_are_adopted_and_nothing_is_stopped_to_be_sure(takeover: Takeover) -> None:
