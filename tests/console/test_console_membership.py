@@ -134,7 +134,9 @@ def test_node_joins_and_leaves(admin: Browser, nodes: StandIns) -> None:
     task = ended(admin, admin.call("/api/clusters/delta/nodes/d3/remove").json["id"])
     assert task["state"] == "done", task
     assert (third.files.cluster_conf, third.is_paired) == ("", False)
-    (update,) = (one for node in (first, second) for one in node.commands if "apply" in one.arguments)
+    (update,) = (
+        one for node in (first, second) for one in node.commands if one.arguments[2:4] == ("apply", "--yes")
+    )
     assert ('name="d3"' in update.stdin, "two_node" in update.stdin) == (False, False)
 
 

@@ -172,7 +172,7 @@ def wait_until[Found](
 
 def fetch_history(node: Node) -> tuple[HistoryLine, ...]:
     """Return a node's event history, oldest first."""
-    done = node.run(["standfast", "history", "--json"], timeout_s=20, check=True)
+    done = node.run(["standfast", "report", "--events", "--json"], timeout_s=20, check=True)
     return parse_history(done.stdout)
 
 

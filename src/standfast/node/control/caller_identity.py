@@ -29,7 +29,9 @@ NAME_CHARS_MAX = 64  # limit on a user or host name
 ASKED_BY_CHARS_MAX = 200
 UNSET_LOGIN_UID = 2**32 - 1  # the loginuid of a process outside any login session
 
-_SUBCOMMANDS = {get_module_name(f"standfast {word}"): word for word in ("up", "down")}  # also run with -m
+_SUBCOMMANDS = {  # they are also run with -m
+    get_module_name(f"standfast node {verb}"): ("node", verb) for verb in ("start", "stop")
+}
 _EMPTY_SETTING = re.compile(r"[\w.]+=")  # as in: standfast config set token=
 # Only those who may read the configuration see a command line, and they may not see its passwords.
 _redact = make_redactor(())  # redacts by pattern only, because the actual secrets are unknown here
@@ -75,9 +77,9 @@ def _read_command_line(process: Path) -> str:
     if Path(argv[0]).name.startswith("python"):
         argv = argv[next((n for n, word in enumerate(argv) if n and not word.startswith("-")), 0) :]
     if argv[0] == ROLLOUT_WORKER:  # its arguments are internal
-        return "standfast rollout"
+        return "standfast cluster rollout"
     if argv[0] in _SUBCOMMANDS:
-        argv = ["standfast", _SUBCOMMANDS[argv[0]], *argv[1:]]
+        argv = ["standfast", *_SUBCOMMANDS[argv[0]], *argv[1:]]
     hidden = [Path(argv[0]).name, *(_quote_argument(_redact_argument(a, b)) for a, b in pairwise(argv))]
     # The word after a setting without a value is not its value.
     runs = groupby(hidden, key=lambda word: bool(_EMPTY_SETTING.fullmatch(word)))
