@@ -7,7 +7,7 @@ import re
 from types import SimpleNamespace
 
 import pytest
-from tests.test_problems import CASES, ROLES, get_status, play
+from tests.features.test_problems import CASES, ROLES, get_status, play
 from tests.wording.internal_names import find_internal_names
 from tests.wording.transcript import SCRIPTS, read_script
 

@@ -11,7 +11,7 @@ from standfast.lab.client_protocol import DaemonAction
 
 pytestmark = MARKS
 
-AGENT = Path(__file__).parents[2] / "stateful_agent.sh"
+AGENT = Path(__file__).parents[2] / "support/stateful_agent.sh"
 CLONE = '<clone copies="all" primaries="1"><service name="db"><ocf.test.stateful name="r" score="5"/></service></clone>'
 
 

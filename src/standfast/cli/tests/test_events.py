@@ -1,4 +1,4 @@
-"""What event scripts may ask and do, beside what the stories of tests/test_following.py use."""
+"""What event scripts may ask and do, beside what the stories of tests/features/test_following.py use."""
 
 from collections.abc import Iterator
 from pathlib import Path

@@ -14,7 +14,7 @@ from standfast.node.tests.test_runner_safety import open_host
 from standfast.services.clones.clone_plan import CloneAction, ClonePlan
 from standfast.services.work.tasks import NotifyCopy
 
-AGENT = Path(async_waits.__file__).parents[1] / "stateful_agent.sh"
+AGENT = Path(async_waits.__file__).parents[1] / "support/stateful_agent.sh"
 COPY, PRIMARY = "copy:db@n", "primary2:db"
 SWITCHOVER = ClonePlan(active=("m", "n"), promoted=("m",), demote=("m",), promote=("n",))
 PRE_PROMOTE = NotifyCopy(service=COPY, action=CloneAction.PROMOTE, is_pre=True, plan=SWITCHOVER, key="k")

@@ -27,7 +27,7 @@ from standfast.boot.image.apt import prepare_apt_state
 from standfast.errors import StandfastError
 from standfast.linux.kernel_calls import open_pidfd
 
-CHECKOUT = Path(__file__).parents[1]
+CHECKOUT = Path(__file__).parents[2]
 CACHE = Path("/var/cache/standfast-fresh")
 CODENAMES = {"debian12": "bookworm", "debian13": "trixie"}
 PACKAGES = "python3,ca-certificates"  # what the README asks for, besides the variant minbase

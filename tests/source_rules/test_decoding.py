@@ -10,7 +10,7 @@ from msgspec import Struct, msgpack
 
 from standfast.decoding import UnreadableError, from_json, from_msgpack
 
-SOURCE = Path(__file__).resolve().parents[1] / "src" / "standfast"
+SOURCE = Path(__file__).resolve().parents[2] / "src" / "standfast"
 OWN_READERS = {
     "cli/events.py": "an event script must start at once, and reads what the daemon gives it",
     "cli/subcommand_process.py": "a program of ours",

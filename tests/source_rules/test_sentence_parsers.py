@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).resolve().parents[1] / "src/standfast"
+ROOT = Path(__file__).resolve().parents[2] / "src/standfast"
 ALLOWED = {
     r"\breword_crashes\b": {"messages/instance_names.py"},
     r"\bshorten_agent_calls\b": {

@@ -13,7 +13,7 @@ from version import VERSION
 from standfast.cli.version import render_version
 from standfast.release import release
 
-ROOT = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 AUTHOR = ("-c", "user.name=a", "-c", "user.email=a@example.org")
 
 

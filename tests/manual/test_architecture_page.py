@@ -4,7 +4,7 @@ import ast
 import re
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 SOURCE = ROOT / "src/standfast"
 PAGE = (ROOT / "docs/dev/architecture.md").read_text(encoding="utf-8")
 

@@ -19,7 +19,7 @@ from standfast.node.startstop.launcher import COROSYNC_LOG, DAEMON_LOG
 
 pytestmark = pytest.mark.system
 
-ROOT = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 FILES = ROOT / "packages/files"
 READER = """
 import sys

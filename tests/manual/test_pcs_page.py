@@ -11,7 +11,7 @@ from tests.support.pacemaker_tools import provide_tools
 
 pytestmark = pytest.mark.system
 
-PAGE = (Path(__file__).parents[1] / "docs/migrate/pcs.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs/migrate/pcs.md").read_text()
 # The page also has the commands of the other Debian release's pcs and crmsh.
 OF_OTHER_VERSIONS = {
     "debian12": (set(), {"corosync link", "sbd"}),

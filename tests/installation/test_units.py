@@ -14,7 +14,7 @@ from standfast.ricci.program import REFUSED
 
 pytestmark = pytest.mark.system
 
-ROOT = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 UNIT = ROOT / "systemd/standfastd.service"
 AGENT = ROOT / "systemd/standfast-ricci.service"
 CONSOLE = ROOT / "systemd/standfast-console.service"

@@ -24,7 +24,7 @@ from standfast.resources.workload_ports import list_workload_ports
 from standfast.wire.health import ProblemKind, RemedyOperation
 from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
 
-ROOT = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 SOURCE = ROOT / "src/standfast"
 RELEASED_AGENTS = list_released_attributes()
 

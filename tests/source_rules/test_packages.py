@@ -3,7 +3,7 @@
 import ast
 from pathlib import Path
 
-SOURCE = Path(__file__).resolve().parents[1] / "src" / "standfast"
+SOURCE = Path(__file__).resolve().parents[2] / "src" / "standfast"
 PURE_PACKAGES = ("cluster", "conf", "fencing", "membership", "pacemaker", "resources", "services", "wire")
 IMPURE_BUILTINS = {"__import__", "breakpoint", "eval", "exec", "input", "open", "print"}
 

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from tests.fresh import FreshError, main, require_no_mounts, select_pip_settings
+from tests.runner.fresh import FreshError, main, require_no_mounts, select_pip_settings
 
 
 def test_pip_settings_follow_their_precedence_and_name_no_local_index() -> None:

@@ -1,7 +1,7 @@
 """A rollback restores the state before the change, and touches only what had changed."""
 
 import pytest
-from tests.test_problems import get_status
+from tests.features.test_problems import get_status
 
 from standfast.cli.services.wait import SettleTracker, assess_progress
 from standfast.cluster.explanation.status import build_cluster_status

@@ -12,7 +12,7 @@ from tests.support.releases import PREVIOUS
 from standfast.wire.control import protocol as control
 from standfast.wire.management import ricci
 
-RELEASED = Path(__file__).parent / "golden/control_socket"
+RELEASED = Path(__file__).parents[1] / "golden/control_socket"
 """A file for each interface, a line for each record: name, tag, and fields with types; `!`: required."""
 
 INTERFACES = {f"released-{PREVIOUS}": control, f"ricci-{PREVIOUS}": ricci}

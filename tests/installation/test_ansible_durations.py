@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from standfast.quantities import parse_duration_ms
 
-FILTER = Path(__file__).resolve().parents[1] / "ansible/plugins/filter/to_seconds.py"
+FILTER = Path(__file__).resolve().parents[2] / "ansible/plugins/filter/to_seconds.py"
 TO_SECONDS = run_path(str(FILTER))["FilterModule"]().filters()["to_seconds"]
 PARTS = st.tuples(
     st.sampled_from(["0", "90", "1.5"]), st.sampled_from(["ms", "s", " min ", "m", "H", "days", "w", "y"])

@@ -7,7 +7,7 @@ import pytest
 
 from standfast.wire.paths import paths_under
 
-POLICY = (Path(__file__).resolve().parents[1] / "packages/files/standfast.cil").read_text()
+POLICY = (Path(__file__).resolve().parents[2] / "packages/files/standfast.cil").read_text()
 PATHS = paths_under("")
 
 
