@@ -19,7 +19,7 @@ from standfast.wire.acknowledgements import (
 )
 from standfast.wire.health import Acknowledgement, ProblemKind, Severity
 from standfast.wire.management.ricci import Right
-from standfast.wire.protocol_versions import ACKNOWLEDGEMENTS_SINCE
+from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
 
 NODE = Acknowledgement(
     problem="node:vapp2", reason="<new> board", until_s=100, severity=Severity.DANGER, extent=1
@@ -83,16 +83,16 @@ def test_invalid_attributes_are_ignored():
     assert list_acknowledgements(invalid) == []
 
 
-def visit(directory, seen=OFFLINE, grants=EVERYTHING, protocol=ACKNOWLEDGEMENTS_SINCE):
+def visit(directory, seen=OFFLINE, grants=EVERYTHING, protocol=PROTOCOL_VERSION_MIN):
     status = replace(assess_status(seen.status), protocol=protocol)
     picture = cluster("votus", (node("vapp1", 1), node("vapp2", 2)), ())
     return Visitor(directory, (replace(picture, status=status, problems=status.problems),), NOW_MS, grants)
 
 
-@pytest.mark.parametrize("protocol", [ACKNOWLEDGEMENTS_SINCE - 1, ACKNOWLEDGEMENTS_SINCE])
-def test_console_offers_it_once_all_members_support_it(tmp_path, protocol):
+@pytest.mark.parametrize("protocol", [0, PROTOCOL_VERSION_MIN])
+def test_console_offers_it_only_through_a_node_with_a_state(tmp_path, protocol):
     page = visit(tmp_path, protocol=protocol).get("/")[1]
-    assert ("do/acknowledge-problem" in page) == (protocol == ACKNOWLEDGEMENTS_SINCE)
+    assert ("do/acknowledge-problem" in page) == (protocol == PROTOCOL_VERSION_MIN)
 
 
 def test_viewer_sees_an_acknowledgement_but_changes_none(tmp_path):

@@ -323,24 +323,21 @@ def test_longest_stall_is_compared_with_the_tolerance(tolerance_ms: int, grade: 
 
 
 @pytest.mark.parametrize(
-    ("unit", "link", "protocol", "warnings"),
+    ("unit", "link", "warnings"),
     [
-        ("standfastd.service", "etc/systemd/system/multi-user.target.wants/ssh.service", 7, 1),
-        ("standfastd.service", "etc/systemd/system/multi-user.target.wants/ssh.service", 6, 0),
-        ("standfastd.service", "etc/systemd/system/multi-user.target.wants/standfastd.service", 7, 0),
-        ("standfastd.service", "usr/lib/systemd/system/site.target.requires/standfastd.service", 7, 0),
-        ("session-1.scope", "etc/systemd/system/multi-user.target.wants/ssh.service", 7, 0),
+        ("standfastd.service", "etc/systemd/system/multi-user.target.wants/ssh.service", 1),
+        ("standfastd.service", "etc/systemd/system/multi-user.target.wants/standfastd.service", 0),
+        ("standfastd.service", "usr/lib/systemd/system/site.target.requires/standfastd.service", 0),
+        ("session-1.scope", "etc/systemd/system/multi-user.target.wants/ssh.service", 0),
     ],
 )
-def test_only_a_daemon_whose_unit_is_disabled_warns_of_the_next_boot(
-    tmp_path, unit, link, protocol, warnings
-):
+def test_only_a_daemon_whose_unit_is_disabled_warns_of_the_next_boot(tmp_path, unit, link, warnings):
     (tmp_path / "proc/self").mkdir(parents=True)
     (tmp_path / "proc/self/cgroup").write_text(f"0::/system.slice/{unit}\n")
     (tmp_path / link).parent.mkdir(parents=True)
     (tmp_path / link).symlink_to("../unit")
     probe = create_probes(has_corosync=False)[Check.START_AT_BOOT]
-    assert len(list(probe(replace(build_context(tmp_path), protocol=protocol)))) == warnings
+    assert len(list(probe(build_context(tmp_path)))) == warnings
 
 
 def test_disabled_unit_is_a_hint_that_changes_no_exit_status_on_other_nodes() -> None:

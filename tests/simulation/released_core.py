@@ -23,6 +23,7 @@ from standfast.cluster.replication.releases import get_record_name
 from standfast.cluster.replication.replica import Identity, Session
 from standfast.cluster.state import ClusterState, digest
 from standfast.conf.model import Cluster
+from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
 from standfast.wire.reason_encoding import decode_reason_hook, encode_reason
 
 EFFECTS = {get_record_name(kind): kind for kind in get_args(Effect)}
@@ -129,7 +130,8 @@ class ReleasedCore:
         if now.state is not before.state:
             state = self._to_current(now.state, ClusterState | None)
             if state is not None:
-                assert digest(state) == self._state.digest(now.state), (
+                is_supported = state.protocol >= PROTOCOL_VERSION_MIN
+                assert not is_supported or digest(state) == self._state.digest(now.state), (
                     "the releases compute different digests"
                 )
                 if before.state is not None and before.state.config is now.state.config:

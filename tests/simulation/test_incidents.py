@@ -171,11 +171,10 @@ def test_crash_loop_is_one_outage_that_can_continue_until_the_service_has_stayed
     ]
 
 
-@pytest.mark.parametrize(("release", "is_open"), [("", True), (" speaks=1-5", False)])
-def test_only_a_node_of_an_earlier_release_ends_a_crash_loop_by_joining(release: str, is_open: bool) -> None:
+def test_joining_node_does_not_end_a_crash_loop() -> None:
     cluster = LoggedCluster(WEB)
-    cluster.tell("leave 3", *("check service:web failed", "time 5000") * 2, f"daemon 3 starts{release}")
-    assert [one.recovered_ms is None for one in cluster.build_report().outages] == [is_open]
+    cluster.tell("leave 3", *("check service:web failed", "time 5000") * 2, "daemon 3 starts")
+    assert [one.recovered_ms is None for one in cluster.build_report().outages] == [True]
 
 
 @pytest.mark.parametrize(

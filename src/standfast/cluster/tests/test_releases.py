@@ -19,6 +19,7 @@ from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.log_records import RELEASED, log_records
 from standfast.conf.service_attributes import SERVICE_ATTRIBUTES
 from standfast.services.state.record import Goal, Intent
+from standfast.wire import protocol_versions
 from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
 
 NOW = log_records()
@@ -48,8 +49,9 @@ def test_the_tables_describe_the_previous_release_exactly():
 
 def test_nothing_is_versioned_at_or_below_the_floor():
     """After the floor was raised, delete what this names, and every branch that served the lower version."""
+    constants = {name: value for name, value in vars(protocol_versions).items() if name.endswith("_SINCE")}
     attributes = {attribute.name: attribute.since for attribute in SERVICE_ATTRIBUTES if attribute.since}
-    versions = attributes | FIELDS_SINCE | KINDS_SINCE
+    versions = constants | attributes | FIELDS_SINCE | KINDS_SINCE
 
     assert [name for name, since in versions.items() if since <= PROTOCOL_VERSION_MIN] == []
     assert PROTOCOL_VERSION - PROTOCOL_VERSION_MIN <= 1

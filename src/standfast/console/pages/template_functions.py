@@ -17,7 +17,11 @@ from standfast.cli.times import LOCAL_TIME
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.pages import badges
 from standfast.console.pages.actions import cluster_actions as actions
-from standfast.console.pages.actions.action import Action, format_equivalent_command, supports_protocol
+from standfast.console.pages.actions.action import (
+    Action,
+    format_equivalent_command,
+    has_cluster_state,
+)
 from standfast.console.pages.actions.bulk_actions import (
     BULK_NODE_ACTIONS,
     BULK_SERVICE_ACTIONS,
@@ -42,7 +46,6 @@ from standfast.console.pages.service_table import find_copy
 from standfast.text import format_bytes
 from standfast.wire.health import Problem, Severity
 from standfast.wire.management.ricci import Daemon, Right
-from standfast.wire.protocol_versions import LOGS_SINCE, PRIMARY_NAMES_SINCE
 from standfast.wire.storage import describe_kind
 from standfast.wire.storage_overview import describe_locks, describe_properties
 
@@ -135,7 +138,7 @@ def summarize_cluster_services(cluster: ClusterPicture) -> list[ServiceSummary]:
 
 def can_read_logs(cluster: ClusterPicture, rights: frozenset[Right]) -> bool:
     """Whether the user may read the logs of services, and all members can send them."""
-    return Right.SERVICE_CMD in rights and supports_protocol(cluster, LOGS_SINCE)
+    return Right.SERVICE_CMD in rights and has_cluster_state(cluster)
 
 
 def get_description(cluster: ClusterPicture, service: str) -> str:
@@ -204,7 +207,7 @@ def describe_daemon_state(node: NodePicture) -> str:
 
 def format_remedy(cluster: ClusterPicture, problem: Problem) -> str:
     """Return a problem's command as it is typed: by its primary name, unless a node may be too old to know that."""
-    if problem.remedy and supports_protocol(cluster, PRIMARY_NAMES_SINCE):
+    if problem.remedy and has_cluster_state(cluster):
         return join(problem.remedy.command)
     return join(problem.cure)
 

@@ -10,7 +10,10 @@ from standfast.command_line.remote_access import convert_to_dry_run, get_require
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.wire.control.protocol import Status
 from standfast.wire.management.ricci import Right
-from standfast.wire.protocol_versions import PRIMARY_NAMES_SINCE, REPLICATION_CHECK_SINCE, SAFE_DEFAULTS_SINCE
+from standfast.wire.protocol_versions import (
+    PROTOCOL_VERSION_MIN,
+    SAFE_DEFAULTS_SINCE,
+)
 from standfast.wire.remedy_names import PRIMARY_COMMANDS
 
 ANYWHERE = ""  # a command that any member can run
@@ -22,7 +25,7 @@ _JSON_PLANS = (
 )
 # By action: the protocol version of the release that gave its command the option --force.
 _FORCIBLE_SINCE = {
-    **dict.fromkeys(("move", "restart", "stop", "reload", "ban", "drain"), REPLICATION_CHECK_SINCE),
+    **dict.fromkeys(("move", "restart", "stop", "reload", "ban", "drain"), PROTOCOL_VERSION_MIN),
     **dict.fromkeys(
         (
             "unban",
@@ -131,6 +134,11 @@ def build_preview(arguments: tuple[str, ...]) -> tuple[str, ...]:
     return (*dry_run, "--json") if has_json_plan and "--json" not in dry_run else dry_run
 
 
+def has_cluster_state(cluster: ClusterPicture) -> bool:
+    """Whether the status comes from a node that has the cluster's state."""
+    return cluster.status is not None and cluster.status.has_state
+
+
 def supports_protocol(cluster: ClusterPicture, version: int) -> bool:
     """Whether all members run a release with at least this protocol version."""
     return cluster.status is not None and cluster.status.protocol >= version
@@ -138,7 +146,7 @@ def supports_protocol(cluster: ClusterPicture, version: int) -> bool:
 
 def format_equivalent_command(cluster: ClusterPicture, arguments: tuple[str, ...]) -> str:
     """Return a command for display: the primary one with the same effect, if all members know it."""
-    if not supports_protocol(cluster, PRIMARY_NAMES_SINCE):
+    if not has_cluster_state(cluster):
         return join(arguments)
     if primary := PRIMARY_COMMANDS.get(join(arguments[:2])):
         return join((*primary.split(), *arguments[2:]))

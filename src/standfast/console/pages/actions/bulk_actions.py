@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from standfast.alerting.problem_builder import shorten_service_name
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages.actions import cluster_actions as actions
-from standfast.console.pages.actions.action import Action, build_preview, supports_protocol
+from standfast.console.pages.actions.action import Action, build_preview, has_cluster_state, supports_protocol
 from standfast.console.pages.actions.consequences import PredictedEffects
 from standfast.console.pages.actions.service_actions import (
     PERMANENT_NOTE,
@@ -25,7 +25,7 @@ from standfast.console.work.batches import BatchCommand
 from standfast.console.work.service_batches import ServiceBatch
 from standfast.console.work.tasks import format_names
 from standfast.wire.control.protocol import CloneStatus, ServiceStatus
-from standfast.wire.protocol_versions import BULK_SINCE, JOINT_DRAIN_SINCE, SAFE_DEFAULTS_SINCE
+from standfast.wire.protocol_versions import SAFE_DEFAULTS_SINCE
 
 PREVIEWS_MAX = 12  # with an earlier release, each service needs its own dry run
 _PREVIEWED_SEPARATELY = ("move", "stop", "restart")
@@ -167,7 +167,7 @@ def plan_bulk_node_action(cluster: ClusterPicture, key: str, names: Collection[s
     commands = tuple(_build_command(action, way) for action in eligible)
     impact = _describe_impact(cluster, key, meant)
     if key in {"drain", "undrain"}:
-        if len(meant) == 1 or supports_protocol(cluster, JOINT_DRAIN_SINCE):
+        if len(meant) == 1 or has_cluster_state(cluster):
             words = ("standfast", "node", "standby" if key == "drain" else "unstandby", *meant, "--yes")
             commands = (BatchCommand(arguments=words, about=", ".join(meant), what=way.what, subjects=meant),)
         else:
@@ -211,7 +211,7 @@ def plan_bulk_service_action(
         notes += _describe_clones(chosen, {action.name for action in eligible})
     batch = None
     commands: tuple[BatchCommand, ...] = ()
-    if supports_protocol(cluster, BULK_SINCE):
+    if has_cluster_state(cluster):
         options = (*(("-m", target) if target else ()), *((WAIT,) if WAIT in eligible[0].arguments else ()))
         batch = ServiceBatch(
             arguments=(*eligible[0].arguments[:3], "-", *options, "--json"),

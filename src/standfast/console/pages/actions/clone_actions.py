@@ -10,17 +10,11 @@ from msgspec.structs import replace
 from standfast.conf.edit.postgresql_edits import AGENT
 from standfast.conf.instances import get_copy_node
 from standfast.console.cluster_picture import ClusterPicture
-from standfast.console.pages.actions.action import NO_VALUES, Action, ActionField, Values, supports_protocol
+from standfast.console.pages.actions.action import NO_VALUES, Action, ActionField, Values
 from standfast.console.pages.actions.replacement_actions import iter_replacement_actions, iter_setting_actions
 from standfast.console.pages.actions.service_actions import list_service_actions, list_state_actions
 from standfast.wire.control.protocol import CloneStatus, ServiceStatus
 from standfast.wire.control.replicas import ReplicaStatus
-from standfast.wire.protocol_versions import (
-    CLONES_SINCE,
-    DATA_OPTIONS_SINCE,
-    DECLARATION_SINCE,
-    REPLICA_DRY_RUN_SINCE,
-)
 
 _PRIMARIES = {"": "None: all copies are equal", "1": "1", "2": "2"}
 
@@ -29,14 +23,13 @@ def list_clone_actions(
     cluster: ClusterPicture, service: ServiceStatus, values: Values = NO_VALUES
 ) -> tuple[Action, ...]:
     """Return the available actions of a service or a whole clone."""
-    if cluster.status is None or not supports_protocol(cluster, CLONES_SINCE):
+    if cluster.status is None or not cluster.status.has_state:
         return ()
     name, label = service.name, service.name.removeprefix("service:")
     if replica := next((replicas for replicas in cluster.status.replicas if replicas.service == name), None):
-        actions = tuple(_iter_replica_actions(cluster, replica, values.get("node", "")))
-        if AGENT in replica.agents and supports_protocol(cluster, DECLARATION_SINCE):
+        actions = tuple(_iter_replica_actions(replica, values.get("node", "")))
+        if AGENT in replica.agents:
             actions += tuple(iter_replacement_actions(cluster.status, replica, values))
-        if AGENT in replica.agents and supports_protocol(cluster, DATA_OPTIONS_SINCE):
             actions += tuple(iter_setting_actions(replica, values))
         return actions
     if isinstance(service, CloneStatus):
@@ -112,14 +105,13 @@ def _iter_forced_promotion(cluster: ClusterPicture, clone: CloneStatus, node: st
         )
 
 
-def _iter_replica_actions(cluster: ClusterPicture, replica: ReplicaStatus, node: str) -> Iterator[Action]:
+def _iter_replica_actions(replica: ReplicaStatus, node: str) -> Iterator[Action]:
     """Yield a reseed if the clone has a primary, and otherwise a forced promotion."""
     name, label = replica.service, replica.service.removeprefix("service:")
     secondaries = {copy.node: copy.node for copy in replica.copies if copy.node != replica.primary}
     if not secondaries:
         return
     fields = (ActionField(name="node", label="Node", choices=secondaries, is_required=True),)
-    has_dry_run = supports_protocol(cluster, REPLICA_DRY_RUN_SINCE)
     if replica.primary:
         yield Action(
             key="reseed",
@@ -127,7 +119,6 @@ def _iter_replica_actions(cluster: ClusterPicture, replica: ReplicaStatus, node:
             verb="Reseed",
             title=f"Reseed a secondary of {label}",
             arguments=("standfast", "replica", "reseed", name, node, "--yes"),
-            forecast=None if has_dry_run else (),
             fields=fields,
             notes=(f"The secondary's data is replaced with a copy of the primary's on {replica.primary}.",),
             acknowledgement=f"I understand that the data of {label} on {node} will be deleted",
@@ -140,7 +131,6 @@ def _iter_replica_actions(cluster: ClusterPicture, replica: ReplicaStatus, node:
             verb="Force promotion",
             title=f"Force the promotion of a copy of {label}",
             arguments=("standfast", "replica", "promote", name, node, "--force", "--yes"),
-            forecast=None if has_dry_run else ("standfast", "replica", "status", name),
             fields=fields,
             notes=(
                 "Use this only if the data that the cluster is waiting for will not return.",

@@ -12,19 +12,13 @@ from standfast.console.pages.actions.action import (
     ActionField,
     Values,
     build_preview,
+    has_cluster_state,
     list_eligible_nodes,
-    supports_protocol,
 )
 from standfast.console.pages.badges import find_node_status
 from standfast.wire.control.protocol import NodeStatus, Status
 from standfast.wire.management.ricci import Daemon
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
-from standfast.wire.protocol_versions import (
-    LEASE_AGES_SINCE,
-    MAINTENANCE_SINCE,
-    REPLICATION_CHECK_SINCE,
-    STANDBY_REASON_SINCE,
-)
 from standfast.wire.storage import StorageKind
 
 
@@ -68,7 +62,7 @@ def list_cluster_actions(cluster: ClusterPicture, values: Values = NO_VALUES) ->
             is_grave=True,
             is_listed=False,
         )
-    if not supports_protocol(cluster, MAINTENANCE_SINCE):
+    if not has_cluster_state(cluster):
         return check, lock
     if status.maintenance is not None:
         return _build_maintenance_exit_action(values), check
@@ -164,7 +158,7 @@ def list_fencing_actions(cluster: ClusterPicture) -> tuple[Action, ...]:
 
 def _iter_watchdog_action(status: Status) -> Iterator[Action]:
     kinds = {item.kind for report in status.storage for item in report.items}
-    if status.protocol < LEASE_AGES_SINCE or StorageKind.FENCE_DISK in kinds or len(status.nodes) < 2:
+    if not status.has_state or StorageKind.FENCE_DISK in kinds or len(status.nodes) < 2:
         return
     is_enabled = StorageKind.WATCHDOG in kinds
     verb = "disable" if is_enabled else "enable"
@@ -210,7 +204,7 @@ def _build_standby_action(cluster: ClusterPicture, name: str, reason: str) -> Ac
         notes=(f"{name} keeps its vote, but runs no services until you end the standby.",),
         is_grave=True,
     )
-    if not supports_protocol(cluster, STANDBY_REASON_SINCE):
+    if not has_cluster_state(cluster):
         return action
     if reason:
         command = ("standfast", "node", "standby", name, f"--reason={reason}", "--yes")
@@ -239,7 +233,7 @@ def _iter_node_actions(
             is_grave=True,
         )
     in_maintenance = cluster.status is not None and cluster.status.maintenance is not None
-    has_checks = supports_protocol(cluster, REPLICATION_CHECK_SINCE)
+    has_checks = has_cluster_state(cluster)
     force = ("--force",) if has_checks else ()  # a node may stop although a standby would be refused
     drain_plan = () if in_maintenance else build_preview(("standfast", "node", "standby", name, *force))
     if says is not None and says.manager and says.online:
@@ -291,7 +285,7 @@ def _iter_node_actions(
             ),
             is_grave=True,
         )
-        if supports_protocol(cluster, MAINTENANCE_SINCE):
+        if has_cluster_state(cluster):
             yield Action(
                 key="restart-daemon",
                 name=name,

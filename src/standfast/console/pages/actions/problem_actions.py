@@ -1,8 +1,7 @@
 """The actions that acknowledge a problem and withdraw the acknowledgement. Pure."""
 
 from standfast.console.cluster_picture import ClusterPicture
-from standfast.console.pages.actions.action import NO_VALUES, Action, ActionField, Values, supports_protocol
-from standfast.wire.protocol_versions import ACKNOWLEDGEMENTS_SINCE
+from standfast.console.pages.actions.action import NO_VALUES, Action, ActionField, Values
 
 _DURATIONS = {"1h": "1 hour", "8h": "8 hours", "1d": "1 day", "7d": "7 days", "30d": "30 days"}
 
@@ -11,7 +10,7 @@ def find_acknowledgement_action(
     cluster: ClusterPicture, key: str, values: Values = NO_VALUES
 ) -> Action | None:
     """Return the action for the problem with this key, or None if the nodes do not know it or cannot store it now."""
-    if cluster.status is None or not (cluster.quorate and supports_protocol(cluster, ACKNOWLEDGEMENTS_SINCE)):
+    if cluster.status is None or not (cluster.quorate and cluster.status.has_state):
         return None
     problem = next((problem for problem in cluster.status.problems or () if problem.key == key), None)
     if problem is None:

@@ -10,8 +10,8 @@ from standfast.console.pages.actions.action import (
     Action,
     ActionField,
     Values,
+    has_cluster_state,
     list_eligible_nodes,
-    supports_protocol,
 )
 from standfast.console.pages.actions.balancer_actions import iter_balancer_actions
 from standfast.console.pages.badges import label_service
@@ -19,23 +19,16 @@ from standfast.ids import InstanceKind, get_instance_kind
 from standfast.wire.bans import list_bans
 from standfast.wire.control.protocol import CloneStatus, ServiceStatus
 from standfast.wire.health import CauseKind, ServiceCondition
-from standfast.wire.protocol_versions import (
-    BULK_SINCE,
-    CLEANUP_SINCE,
-    CONFIRMED_STOP_SINCE,
-    PERMANENT_SINCE,
-    RELOAD_SINCE,
-)
 
 RETRY = "Retry"
 RUNNING = frozenset({"started", "starting"})
-_SERVICE_VERBS = {  # the subcommand of `standfast service` for an action, and the protocol version that has it
-    "start": ("enable", PERMANENT_SINCE),
-    "stop": ("disable", PERMANENT_SINCE),
-    "freeze": ("freeze", PERMANENT_SINCE),
-    "unfreeze": ("unfreeze", PERMANENT_SINCE),
-    "restart": ("restart", BULK_SINCE),
-    "move": ("move", BULK_SINCE),
+_SERVICE_VERBS = {  # the subcommand of `standfast service` for an action
+    "start": "enable",
+    "stop": "disable",
+    "freeze": "freeze",
+    "unfreeze": "unfreeze",
+    "restart": "restart",
+    "move": "move",
 }
 WAIT = "--wait"
 PERMANENT_NOTE = "This decision is permanent: it survives a restart of the whole cluster."
@@ -68,8 +61,8 @@ def _use_service_command(cluster: ClusterPicture, action: Action) -> Action:
     """Replace the command by `standfast service` if all nodes support it, and note how long the decision lasts."""
     if action.key not in _SERVICE_VERBS:
         return action
-    verb, since = _SERVICE_VERBS[action.key]
-    is_supported = supports_protocol(cluster, since)
+    verb = _SERVICE_VERBS[action.key]
+    is_supported = has_cluster_state(cluster)
     if verb in ("enable", "disable", "freeze"):
         action = replace(action, notes=(*action.notes, PERMANENT_NOTE if is_supported else TEMPORARY_NOTE))
     if not is_supported:
@@ -86,7 +79,7 @@ def _list_wait_options(cluster: ClusterPicture) -> tuple[str, ...]:
 
     It is left out while a node awaits fencing, because the command would wait for that too.
     """
-    return (WAIT,) if supports_protocol(cluster, BULK_SINCE) and not cluster.lost_nodes else ()
+    return (WAIT,) if has_cluster_state(cluster) and not cluster.lost_nodes else ()
 
 
 def _list_service_targets(cluster: ClusterPicture, service: ServiceStatus) -> tuple[str, ...]:
@@ -180,11 +173,7 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
 
 def _iter_reload_action(cluster: ClusterPicture, service: ServiceStatus) -> Iterator[Action]:
     is_guest = get_instance_kind(service.name) is InstanceKind.VM
-    if (
-        service.state == "started"
-        and not (service.frozen or is_guest)
-        and supports_protocol(cluster, RELOAD_SINCE)
-    ):
+    if service.state == "started" and not (service.frozen or is_guest) and has_cluster_state(cluster):
         yield Action(
             key="reload",
             name=service.name,
@@ -198,7 +187,7 @@ def _iter_reload_action(cluster: ClusterPicture, service: ServiceStatus) -> Iter
 def _iter_failure_actions(cluster: ClusterPicture, service: ServiceStatus) -> Iterator[Action]:
     """Yield at most one Retry, and the other actions that deal with a service's failures."""
     name, label = service.name, label_service(service.name)
-    has_cleanup = supports_protocol(cluster, CLEANUP_SINCE)
+    has_cleanup = has_cluster_state(cluster)
     cleanup = Action(
         key="cleanup",
         name=name,
@@ -256,7 +245,7 @@ def _iter_failure_actions(cluster: ClusterPicture, service: ServiceStatus) -> It
         service.unconfirmed_on
         and not service.debug_node
         and service.state in ("failed", "disabled")
-        and supports_protocol(cluster, CONFIRMED_STOP_SINCE)
+        and has_cluster_state(cluster)
     ):
         where = " and ".join(service.unconfirmed_on)
         yield Action(
@@ -281,7 +270,7 @@ def _has_failed_to_start(row: ServiceStatus) -> bool:
 
 def _iter_ban_actions(cluster: ClusterPicture, service: ServiceStatus, values: Values) -> Iterator[Action]:
     """Yield the actions that set and remove bans. An instance has none, because bans apply to the whole clone."""
-    if cluster.status is None or service.service or not supports_protocol(cluster, CLEANUP_SINCE):
+    if cluster.status is None or service.service or not has_cluster_state(cluster):
         return
     name, label = service.name, label_service(service.name)
     bans = list_bans(cluster.status.attributes)

@@ -13,9 +13,8 @@ from standfast.console.pages.actions.action import (
     Action,
     ActionField,
     Values,
-    supports_protocol,
+    has_cluster_state,
 )
-from standfast.wire.protocol_versions import GROWTH_SINCE, STORAGE_SINCE
 
 _FEATURES = {"dlm": "Lock manager (for GFS2)", "lvm": "Shared LVM", "quorum-disk": "Quorum disk"}
 _POLICIES = {
@@ -31,13 +30,13 @@ _DISK_HINT = "/dev/disk/by-id/…"
 
 def list_storage_actions(cluster: ClusterPicture, values: Values = NO_VALUES) -> tuple[Action, ...]:
     """Return the actions of the storage page."""
-    if not supports_protocol(cluster, STORAGE_SINCE):
+    if not has_cluster_state(cluster):
         return ()
     entered, nodes = defaultdict(str, values), {node.name: node.name for node in cluster.nodes}
     feature = ActionField(name="feature", label="Feature", choices=_FEATURES, is_required=True)
     return (
         _build_gfs2_action(entered),
-        *([_build_growth_action(entered)] if supports_protocol(cluster, GROWTH_SINCE) else []),
+        _build_growth_action(entered),
         _build_mirror_action(entered, nodes),
         _build_postgresql_action(entered, nodes),
         _build_action(

@@ -25,7 +25,7 @@ from standfast.wire.ledger import STOPPED_ALONE, Cause, CauseKind
 
 RECORDED = Path(visitor_module.__file__).parent / "recorded"
 ALONE = "it can reach no other node"
-PICTURE = change_status(cluster("shop", NODES, ()), protocol=4)
+PICTURE = change_status(cluster("shop", NODES, ()), protocol=7)
 
 
 def answer_with(visitor, command, output):
@@ -170,7 +170,7 @@ def test_placement_gives_only_the_current_reason(tmp_path):
 def test_primary_command_is_shown_if_all_nodes_know_it(released, primary):
     arguments = tuple(released.split())
     assert format_equivalent_command(PICTURE, arguments) == primary
-    assert format_equivalent_command(change_status(PICTURE, protocol=3), arguments) == released
+    assert format_equivalent_command(change_status(PICTURE, protocol=0), arguments) == released
 
 
 def test_dialogs_show_the_primary_command(tmp_path):
@@ -191,7 +191,7 @@ def test_confirmation_of_a_stop_has_no_internal_name(tmp_path, name, label):
 
 def test_reload_is_confirmed_with_the_plan_of_its_command(tmp_path):
     visitor = visit(
-        tmp_path, replace(HEALTHY, protocol=5, services=(service("service:web", "started", "vapp1"),))
+        tmp_path, replace(HEALTHY, protocol=7, services=(service("service:web", "started", "vapp1"),))
     )
     answer_with(visitor, "standfast service reload", "nginx:web on vapp1 would be reloaded\n")
     assert texts(look(visitor, f"{ONE}/do/reload?name=service:web"), "output") == [

@@ -35,7 +35,7 @@ def make_service(number):
 
 def make_cluster(services):
     built = cluster("large", tuple(node(f"vapp{number}", number) for number in (1, 2, 3)), tuple(services))
-    return change_status(built, protocol=4)
+    return change_status(built, protocol=7)
 
 
 @pytest.fixture(scope="module")

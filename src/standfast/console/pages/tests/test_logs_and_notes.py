@@ -10,14 +10,14 @@ from standfast.console.pages.tests.visitor import Visitor
 from standfast.console.permissions import EVERYTHING, Grants
 from standfast.wire.control.service_logs import LogsOutput, NodeLogs, ResourceLog
 from standfast.wire.management.ricci import Right
-from standfast.wire.protocol_versions import LOGS_SINCE
+from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
 
 ONE = "/clusters/votus"
 WEB = f"{ONE}/services/service%3Aweb"
 MARKUP = "<b>shop</b> & co"
 
 
-def visit(directory, protocol=LOGS_SINCE, grants=EVERYTHING):
+def visit(directory, protocol=PROTOCOL_VERSION_MIN, grants=EVERYTHING):
     picture = cluster(
         "votus", (node("vapp1", 1), node("vapp2", 2)), (service("service:web", "started", "vapp1"),)
     )
@@ -55,8 +55,10 @@ def test_description_and_reason_are_text(tmp_path, url):
     assert MARKUP in read_text(visit(tmp_path), url)
 
 
-@pytest.mark.parametrize("protocol", [LOGS_SINCE - 1, LOGS_SINCE])
-def test_logs_and_reason_are_offered_once_all_members_support_them(tmp_path, protocol):
+@pytest.mark.parametrize("protocol", [0, PROTOCOL_VERSION_MIN])
+def test_logs_and_reason_are_offered_only_by_a_node_with_a_state(tmp_path, protocol):
     visitor = visit(tmp_path, protocol)
     dialog = read_text(visitor, f"{ONE}/do/drain?name=vapp1&reason=new+disk")
-    assert {"'--reason=new disk'" in dialog, "/logs" in visitor.get(WEB)[1]} == {protocol == LOGS_SINCE}
+    assert {"'--reason=new disk'" in dialog, "/logs" in visitor.get(WEB)[1]} == {
+        protocol == PROTOCOL_VERSION_MIN
+    }

@@ -74,7 +74,7 @@ def make_replicated_cluster():
         failover=FailoverRisk.SAFE, text="", copies=copies,
     )  # fmt: skip
     built = cluster("shop", NODES, rows)
-    return change_status(built, clones=(clone,), replicas=(replica,), protocol=4)
+    return change_status(built, clones=(clone,), replicas=(replica,), protocol=7)
 
 
 def test_each_node_shows_its_role_and_replication_lag(tmp_path):

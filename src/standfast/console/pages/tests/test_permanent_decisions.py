@@ -10,16 +10,15 @@ from standfast.console.pages.problem_cards import find_remedy_action
 from standfast.console.pages.tests.example_clusters import IN_TROUBLE, NOW_MS
 from standfast.console.pages.tests.visitor import Visitor
 
-UPGRADED = replace(IN_TROUBLE, status=replace(IN_TROUBLE.status, protocol=3))
+UPGRADED = replace(IN_TROUBLE, status=replace(IN_TROUBLE.status, protocol=7))
 
 
 @pytest.mark.parametrize(
     ("protocol", "page", "command"),
     [
-        (3, "do/stop?name=service:web", "standfast service disable service:web"),
-        (3, "do/start?name=service:wiki&target=vapp1", "standfast service enable service:wiki --node vapp1"),
-        (3, "several?do=freeze", "standfast service freeze service:"),
-        (2, "do/stop?name=service:web", "clusvcadm -d service:web"),
+        (7, "do/stop?name=service:web", "standfast service disable service:web"),
+        (7, "do/start?name=service:wiki&target=vapp1", "standfast service enable service:wiki --node vapp1"),
+        (7, "several?do=freeze", "standfast service freeze -"),
         (0, "several?do=freeze", "clusvcadm -Z service:"),
     ],
 )
@@ -27,7 +26,7 @@ def test_dialog_shows_command_and_lifetime(tmp_path: Path, protocol: int, page: 
     cluster = replace(IN_TROUBLE, status=replace(IN_TROUBLE.status, protocol=protocol))
     _, text = Visitor(tmp_path, (cluster,), NOW_MS).get(f"/clusters/{cluster.id}/{page}")
     assert command in text
-    assert (PERMANENT_NOTE if protocol == 3 else TEMPORARY_NOTE) in text
+    assert (PERMANENT_NOTE if protocol else TEMPORARY_NOTE) in text
 
 
 def test_problems_keep_their_buttons() -> None:

@@ -32,7 +32,7 @@ from standfast.wire.storage import NodeStorage, StorageItem
 ONE = "/clusters/shop"
 NODES = tuple(node(f"vapp{number}", number) for number in (1, 2, 3))
 MAIL, DB, APP = (service(f"service:{name}", "started", "vapp3") for name in ("mail", "db", "app"))
-HEALTHY = replace(cluster("shop", NODES, (MAIL, DB, APP)).status, protocol=4, problems=None)
+HEALTHY = replace(cluster("shop", NODES, (MAIL, DB, APP)).status, protocol=7, problems=None)
 CHECKS = fencing(*((one.name, one.nodeid, "power", Proof.PROVEN) for one in NODES))
 BUSY = 'stop on script "mail" returned 1 (generic error): umount: /srv/mail: target is busy'
 PAGES = ("", "/services", "/services/service:mail", "/nodes", "/nodes/vapp3", "/fencing", "/constraints")

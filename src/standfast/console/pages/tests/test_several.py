@@ -109,7 +109,7 @@ def make_clone_cluster(protocol: int):
     return replace(found, status=replace(found.status, protocol=protocol, clones=(clone,)))
 
 
-@pytest.mark.parametrize("protocol", [3, 4])
+@pytest.mark.parametrize("protocol", [0, 7])
 @pytest.mark.parametrize(
     ("key", "on", "subject"),
     [
@@ -122,7 +122,7 @@ def make_clone_cluster(protocol: int):
 )
 def test_node_filter_selects_that_nodes_instances(protocol: int, key: str, on: str, subject: str) -> None:
     found = plan_bulk_service_action(make_clone_cluster(protocol), key, {"service:db"}, node=on)
-    assert (found.subjects, found.batch is not None) == ((subject,), protocol == 4)
+    assert (found.subjects, found.batch is not None) == ((subject,), protocol == 7)
     assert ("db is a clone: this affects its copies on a, b." in found.notes) == (not on)
 
 

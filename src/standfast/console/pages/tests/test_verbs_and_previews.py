@@ -17,7 +17,7 @@ WEB = CloneStatus(
 )  # fmt: skip
 
 
-def make_cluster(*services, protocol=4, nodes=NODES, clones=()):
+def make_cluster(*services, protocol=7, nodes=NODES, clones=()):
     built = cluster("shop", nodes, services)
     return replace(built, status=replace(built.status, protocol=protocol, clones=clones))
 
@@ -27,17 +27,16 @@ def make_cluster(*services, protocol=4, nodes=NODES, clones=()):
     [
         (
             service("service:x", "failed", None, fail_count=1),
-            4,
+            7,
             ["standfast service cleanup service:x --wait"],
         ),
-        (service("service:x", "failed", None), 3, ["standfast service cleanup service:x"]),
-        (service("service:x", "failed", None), 2, ["clusvcadm -d service:x", "clusvcadm -e service:x -F"]),
+        (service("service:x", "failed", None), 0, ["clusvcadm -d service:x", "clusvcadm -e service:x -F"]),
         (
             service("service:x", "stopped", None, waits_for="retry"),
-            3,
-            ["standfast service cleanup service:x"],
+            7,
+            ["standfast service cleanup service:x --wait"],
         ),
-        (service("service:x", "started", "a", partial=True, fail_count=1), 4, ["clusvcadm -c service:x"]),
+        (service("service:x", "started", "a", partial=True, fail_count=1), 7, ["clusvcadm -c service:x"]),
     ],
 )
 def test_every_failure_has_one_retry_which_comes_first(row, protocol, commands):
@@ -60,7 +59,7 @@ def test_urls_of_released_actions_still_work(tmp_path, action):
 
 @pytest.mark.parametrize(
     ("protocol", "nodes", "waits"),
-    [(4, NODES, True), (3, NODES, False), (4, (*NODES[:2], node("c", 3, online=False, victim=True)), False)],
+    [(7, NODES, True), (7, (*NODES[:2], node("c", 3, online=False, victim=True)), False)],
 )
 def test_restart_waits_for_the_service_unless_that_cannot_succeed(protocol, nodes, waits):
     row = service("service:x", "started", "a")

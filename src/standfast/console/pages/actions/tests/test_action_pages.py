@@ -58,12 +58,13 @@ VALUES = {
     "for": "30m",
     "copies": "2",
     "force": "yes",
+    "path": "/srv",
 }
 
 
 def make_cluster(**status: object) -> ClusterPicture:
     found = cluster("shop", (node("a", 1), node("b", 2), node("c", 3)), (WEB, DB))
-    return replace(found, status=replace(found.status, **{"protocol": 3, "replicas": (REPLICA,), **status}))
+    return replace(found, status=replace(found.status, **{"protocol": 7, "replicas": (REPLICA,), **status}))
 
 
 def list_all_actions(shop: ClusterPicture) -> list[Action]:
@@ -100,7 +101,7 @@ def test_nodes_accept_every_command(status: dict[str, object]) -> None:
 def test_watchdog_fencing_is_offered_with_a_preview(kinds: tuple[str, ...], verbs: list[str]) -> None:
     items = tuple(StorageItem(kind=kind, name="x", condition="ok") for kind in kinds)
     offered = actions.list_fencing_actions(
-        make_cluster(protocol=6, storage=(NodeStorage(node="a", items=items),))
+        make_cluster(protocol=7, storage=(NodeStorage(node="a", items=items),))
     )
     assert [action.preview[3] for action in offered if "watchdog" in action.key] == verbs
 
@@ -116,6 +117,7 @@ def test_operator_can_neither_change_the_configuration_nor_discard_data() -> Non
     denied = {action.key for action in offered if not action.allowed(ROLES["operator"].rights)}
     assert denied == {
         "storage-create",
+        "storage-grow",
         "storage-enable",
         "storage-disable",
         "mirror",
@@ -126,7 +128,7 @@ def test_operator_can_neither_change_the_configuration_nor_discard_data() -> Non
     assert not any(action.allowed(ROLES["viewer"].rights) for action in offered)
 
 
-def test_cluster_with_an_earlier_release_is_offered_only_what_it_supports() -> None:
+def test_node_without_a_state_offers_only_what_needs_none() -> None:
     assert [action.key for action in actions.list_cluster_actions(WELL)] == ["check", "lock"]
     assert list_storage_actions(WELL) == list_clone_actions(WELL, WELL.services[0]) == ()
 

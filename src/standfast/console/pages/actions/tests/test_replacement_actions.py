@@ -29,7 +29,7 @@ VALUES = {
 }
 
 
-def list_actions(clone=DATABASE, journal=None, protocol=4, values=VALUES):
+def list_actions(clone=DATABASE, journal=None, protocol=7, values=VALUES):
     attributes = (build_journal_write(clone.service, journal),) if journal else ()
     shop = make_cluster(protocol=protocol, replicas=(clone,), attributes=attributes)
     return {
@@ -43,7 +43,7 @@ def list_actions(clone=DATABASE, journal=None, protocol=4, values=VALUES):
     [
         ({}, "restore upgrade"),
         ({"clone": REPLICA}, ""),
-        ({"protocol": 3}, ""),
+        ({"protocol": 0}, ""),
         ({"clone": replace(DATABASE, primary=None)}, "restore declare"),
         ({"journal": JOURNAL}, "restore upgrade revert"),
         ({"journal": replace(JOURNAL, is_finished=True)}, "restore upgrade confirm revert"),
@@ -53,7 +53,7 @@ def list_actions(clone=DATABASE, journal=None, protocol=4, values=VALUES):
 )
 def test_actions_follow_the_journal_and_need_the_permission_to_configure(situation, keys, values):
     actions = list_actions(**situation, values=values)
-    assert list(actions) == keys.split()
+    assert [key for key in actions if not key.startswith("database-")] == keys.split()
     commands = [words for one in actions.values() for words in (one.arguments, one.preview)]
     assert all(get_required_permission(words) is Right.CONFIG for words in commands)
 
@@ -65,7 +65,7 @@ def test_restore_command_reaches_the_node_as_one_word_and_is_masked_in_tasks():
 
 
 def test_restore_is_offered_on_the_service_page_and_asks_for_a_confirmation(tmp_path):
-    visitor = Visitor(tmp_path, (make_cluster(protocol=4, replicas=(DATABASE,)),), NOW_MS)
+    visitor = Visitor(tmp_path, (make_cluster(protocol=7, replicas=(DATABASE,)),), NOW_MS)
     assert "/do/restore?" in visitor.get(f"{ONE}/services/service:db")[1]
     assert 'name="target-time"' in visitor.get(f"{ONE}/do/restore?name=service:db")[1]
     status, text = visitor.send(f"{ONE}/do/restore", name="service:db", command="tool %p")
@@ -73,7 +73,7 @@ def test_restore_is_offered_on_the_service_page_and_asks_for_a_confirmation(tmp_
 
 
 def test_upgrade_can_be_confirmed_when_its_checks_take_too_long_for_a_page(tmp_path):
-    visitor = Visitor(tmp_path, (make_cluster(protocol=4, replicas=(DATABASE,)),), NOW_MS)
+    visitor = Visitor(tmp_path, (make_cluster(protocol=7, replicas=(DATABASE,)),), NOW_MS)
     visitor.commands.silent = True
     text = visitor.get(f"{ONE}/do/upgrade?name=service:db&bindir=/opt/18/bin&preview=yes")[1]
     assert "did not complete the checks within 50 s" in text
@@ -84,7 +84,7 @@ def test_upgrade_can_be_confirmed_when_its_checks_take_too_long_for_a_page(tmp_p
     ("value", "word"), [("cp %p /srv", "archive_command=cp %p /srv"), ("", "--reset=archive_command")]
 )
 def test_setting_is_changed_or_reset_with_the_permission_to_configure(value, word):
-    actions = list_actions(protocol=5, values={"setting": "archive_command", "value": value})
+    actions = list_actions(protocol=7, values={"setting": "archive_command", "value": value})
     change = actions["database-set"]
     assert change.arguments[-1] == word
     commands = (change.arguments, change.preview, actions["database-settings"].arguments)
@@ -92,7 +92,7 @@ def test_setting_is_changed_or_reset_with_the_permission_to_configure(value, wor
 
 
 def test_settings_are_offered_on_the_service_page(tmp_path):
-    visitor = Visitor(tmp_path, (make_cluster(protocol=5, replicas=(DATABASE,)),), NOW_MS)
+    visitor = Visitor(tmp_path, (make_cluster(protocol=7, replicas=(DATABASE,)),), NOW_MS)
     assert "/do/database-set?" in visitor.get(f"{ONE}/services/service:db")[1]
     assert 'name="setting"' in visitor.get(f"{ONE}/do/database-set?name=service:db")[1]
     assert "standfast replica settings" in visitor.get(f"{ONE}/do/database-settings?name=service:db")[1]
