@@ -96,6 +96,8 @@ def on_message(session: Session, sender: NodeId, entry: Entry, local_ms: int) ->
     match entry:
         case Observation() | Decision() | Inventory() | Request() | Snapshot():
             session = _handle_expulsions(session, entry)
+            if session.refused:
+                return session
             if session.state is not None:
                 return _apply_entry(session, sender, entry, local_ms)
             kept = (*session.backlog, BufferedEntry(session.position, sender, entry, session.unreadable))
