@@ -220,7 +220,7 @@ FILE_PLACEHOLDERS = frozenset({"file", "definition"})
 
 SLASH_PLACEHOLDERS = frozenset(
     {"address", "device", "directory", "label", "mountpoint", "name", "node=disk", "options"}
-    | {"node:name=value", "problem", "reason", "service", "service=node", "setting", "value"}
+    | {"node:name=value", "path", "problem", "reason", "service", "service=node", "setting", "value"}
     | {"lsn", "shell-command"}  # the latter is only for forms that need the permission to configure
 )
 """Values that may contain a slash, because the command does not show or run a file of that name."""
