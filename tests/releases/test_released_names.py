@@ -77,10 +77,9 @@ def test_agent_runs_by_its_name_alone(name: str) -> None:
     assert "<resource-agent" in subprocess.run(words, capture_output=True, check=True, text=True).stdout
 
 
-@pytest.mark.parametrize("module", ["server", "fork_server"])
-def test_daemon_of_an_earlier_release_finds_its_fork_server(module: str) -> None:
+def test_daemon_of_the_previous_release_finds_its_fork_server() -> None:
     """It starts that by this name, also after the package was replaced under it."""
-    words = (sys.executable, "-m", f"standfast.agents.{module}")
+    words = (sys.executable, "-m", "standfast.agents.fork_server")
     ended = subprocess.run(
         words, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=30
     )

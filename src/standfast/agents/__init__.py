@@ -1,6 +1,6 @@
 """The built-in resource agents and fence agents.
 
-An agent can also be run without its subpackage, as in `python3 -m standfast.agents.fs status` (docs/workloads/servers.md).
+An agent can also be run without its subpackage, as in `python3 -m standfast.agents.fs status`.
 """
 
 DIRECTORIES = ("guests", "network", "nfs", "postgresql", "servers", "storage")

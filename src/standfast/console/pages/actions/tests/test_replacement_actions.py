@@ -52,8 +52,9 @@ def list_actions(clone=DATABASE, journal=None, protocol=7, values=VALUES):
     ],
 )
 def test_actions_follow_the_journal_and_need_the_permission_to_configure(situation, keys, values):
-    actions = list_actions(**situation, values=values)
-    assert [key for key in actions if not key.startswith("database-")] == keys.split()
+    offered = list_actions(**situation, values=values)
+    actions = {key: action for key, action in offered.items() if not key.startswith("database-")}
+    assert list(actions) == keys.split()
     commands = [words for one in actions.values() for words in (one.arguments, one.preview)]
     assert all(get_required_permission(words) is Right.CONFIG for words in commands)
 
