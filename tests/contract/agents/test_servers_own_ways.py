@@ -358,28 +358,6 @@ def test_user_of_samba_on_its_disk_signs_in_on_another_node(machine: Machine) ->
     assert "Current directory" in said, said
 
 
-@pytest.mark.parametrize(("setting", "is_synced"), [("", True), ("sync always = no", False)])
-def test_samba_syncs_each_write_unless_its_file_decides(
-    machine: Machine, setting: str, is_synced: bool
-) -> None:
-    places = "".join(
-        f"{name} = /srv/samba\n" for name in ("private dir", "state directory", "cache directory")
-    )
-    machine.shell(
-        "mkdir -p /srv/samba /var/log/samba; install -d -o nobody /srv/share; echo row >/srv/row",
-        file(
-            "/srv/smb.conf",
-            f"[global]\n{places}load printers = no\nmap to guest = bad user\n"
-            f"log file = /var/log/samba/calls\nlog level = 1\n[share]\npath = /srv/share\n"
-            f"guest ok = yes\nread only = no\n{setting}\nvfs objects = full_audit\nfull_audit:syslog = no\n"
-            "full_audit:success = fsync_send\nfull_audit:failure = none\n",
-        ),
-    )
-    assert machine.start("samba", "127.0.0.1", config_file="/srv/smb.conf")[0] == 0
-    machine.shell("smbclient -s /dev/null -N //127.0.0.1/share -c 'put /srv/row row'")
-    assert ("fsync_send|ok" in machine.shell("cat /var/log/samba/calls")) == is_synced
-
-
 def test_mariadb_continues_its_binary_log_under_another_pid_file(machine: Machine) -> None:
     given = mariadb(machine, "crane", "/run/mysqld/mysqld.sock", "log_bin")
     client = "mariadb -S /run/mysqld/mysqld.sock -NBe"

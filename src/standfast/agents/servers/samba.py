@@ -41,6 +41,14 @@ _NEGOTIATE = bytes.fromhex(
 )
 
 
+def choose_safe_defaults(config: bytes) -> dict[str, str]:
+    """Return the settings to add to an smb.conf. They become options, which would override the file's own values.
+
+    Few clients ask for a flush, so without `sync always` a power loss would lose the files that they have closed.
+    """
+    return {} if _SYNC_SETTING.search(config) else {"sync always": "yes"}
+
+
 def _build_command(env: Mapping[str, str], program: str) -> Command:
     config = require_existing_file(env, "config_file")
     try:
@@ -51,9 +59,7 @@ def _build_command(env: Mapping[str, str], program: str) -> Command:
         ) from None
     addresses = get_service_addresses(env)
     directory = create_config_directory(env, "samba")
-    own = {"pid directory": str(directory)}
-    if not _SYNC_SETTING.search(Path(config).read_bytes()):  # an option would override the file
-        own["sync always"] = "yes"  # few clients ask for a flush, so a failover would lose their files
+    own = {"pid directory": str(directory), **choose_safe_defaults(Path(config).read_bytes())}
     if addresses:
         own |= {"interfaces": " ".join(addresses), "bind interfaces only": "yes"}
     create_run_directory("/run/samba", "root")
