@@ -201,10 +201,11 @@ def _handle_expulsions(session: Session, entry: Entry) -> Session:
 
 def _explain_refusal(session: Session, text: str) -> str:
     """Add what keeps this node out of a cluster with an earlier release, which cannot name it."""
-    if any(hello.protocol < PROTOCOL_VERSION_MIN for hello in session.hellos):
+    others = [hello.protocol for hello in session.hellos if hello.nodeid != session.me.nodeid]
+    if any(protocol < PROTOCOL_VERSION_MIN for protocol in others):
         return f"{text}; {CLUSTER_TOO_OLD}"
     required = find_config_feature_level(session.config)
-    if all(hello.protocol >= required.level for hello in session.hellos):
+    if all(protocol >= required.level for protocol in others):
         return text
     return f"{text}; on this node {required.reason}, so undo that or upgrade the other nodes first"
 
