@@ -329,6 +329,7 @@ def test_redis_with_an_included_file_replaces_its_unit(pair: Pair) -> None:
         standby.must("standfast", "service", "freeze", "redis-server")
         eventually(lambda: can_start(standby, "redis-server"), what="the unit is given back")
         standby.must("standfast", "service", "unfreeze", "redis-server")
+        standby.run("standfast", "service", "check", "redis-server")
         eventually(lambda: not list_active(standby, "redis-server"), what="the unit is stopped", within_s=120)
 
 

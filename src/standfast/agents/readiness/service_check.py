@@ -12,7 +12,7 @@ from standfast.agents.servers.duplicate_processes import (
     list_unmanaged_instances,
 )
 from standfast.agents.servers.second_instances import RECOGNIZED_TYPES, list_running_programs
-from standfast.agents.servers.unit_forwarding import list_guarded_units
+from standfast.agents.servers.unit_forwarding import list_running_replaced_units
 from standfast.resources.value_rules import ParameterRole
 from standfast.this_machine.parameter_rules import find_invalid_values
 from standfast.wire.readiness import (
@@ -113,13 +113,14 @@ def _run_check(function: Check, check: Inspection) -> None:
 def _check_second_instances(check: Inspection) -> None:
     running = check.batch.look_up(list_running_programs)
     env = check.build_agent_environment()
+    replaced = list_running_replaced_units(env, check.resource.type.lower())
+    for unit in replaced:
+        check.report_duplicate(unit, f"systemctl stop {unit}")
     for instance in list_unmanaged_instances(env, running):
         pid, name = instance.pid, instance.name
-        if guarded := [
-            unit for unit in list_guarded_units(env, check.resource.type.lower()) if is_in_unit(pid, (unit,))
-        ]:
-            check.report_duplicate(guarded[0], f"systemctl stop {guarded[0]}")
-        elif is_service_process(pid):
+        if is_in_unit(pid, replaced):
+            continue
+        if is_service_process(pid):
             remedy = f"stop and disable what starts it; see: systemctl status {pid}"
             check.report_possible_duplicate(f"a systemd unit runs {name}", remedy)
         elif instance.is_certain:

@@ -83,14 +83,22 @@ def stop_replaced_units(env: Mapping[str, str], kind: str) -> None:
 
     It may have started before the resource was configured, or in maintenance mode.
     """
+    for unit in list_running_replaced_units(env, kind):
+        run_systemctl_checked("stop", "--", unit, limit_s=contract.time_left_s(env))
+
+
+def list_running_replaced_units(env: Mapping[str, str], kind: str) -> list[str]:
+    """Return the guarded units that run the resource's server outside the cluster. Raises OperationError."""
     if not (units := list_guarded_units(env, kind)):
-        return
+        return []
     listing = run_systemctl(
         "list-units", "--plain", "--no-legend", "--full", f"--state={_BUSY}", "--", *units
     )
-    for unit in (words[0] for words in map(str.split, listing.stdout.splitlines()) if words):
-        if not has_mark(unit, Mark.STARTED) and not (UNITS / f"{unit}.d" / _BASE).exists():
-            run_systemctl_checked("stop", "--", unit, limit_s=contract.time_left_s(env))
+    return [
+        unit
+        for unit in (words[0] for words in map(str.split, listing.stdout.splitlines()) if words)
+        if not has_mark(unit, Mark.STARTED) and not (UNITS / f"{unit}.d" / _BASE).exists()
+    ]
 
 
 def enable_forwarding(env: Mapping[str, str], units: Sequence[str], operation: str) -> None:
