@@ -354,9 +354,7 @@ def get_summary(name: str) -> str:
 
 def get_module_name(name: str) -> str:
     """Return the name of the module that declares a command."""
-    row = _ROWS[
-        name.replace("standfast up", "standfast node start").replace("standfast down", "standfast node stop")
-    ]
+    row = _ROWS[name]
     return row[2] if len(row) > 2 else get_module_name(name.rpartition(" ")[0])
 
 
