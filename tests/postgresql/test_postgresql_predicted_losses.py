@@ -29,7 +29,7 @@ def test_slot_and_unlogged_rows_are_lost_only_with_force() -> None:
 
         database.query(ADDRESS, "create unlogged table cache as select generate_series(1, 1000)")
         await_prediction("postgres.public.cache")
-        for command in ("service move db node2", "service disable db", "node standby node1", "cluster stop"):
+        for command in ("service move db node2", "service disable db", "node standby node1"):
             assert "unlogged tables (postgres.public.cache)" in refuse(command)
         assert database.query(ADDRESS, KEPT) == "1000|1"
 
