@@ -3,6 +3,7 @@
 Two booted nodes have default timers and no fence device. An outside client requests a page from HAProxy.
 """
 
+import re
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -173,4 +174,26 @@ def test_restart_of_the_unit_hands_the_address_over(lab: FailureLab) -> None:
     holder, began_s = await_renewals(lab), time.monotonic()
     holder.must("systemctl", "restart", "standfastd")
     assert await_renewals(lab) is not holder
+    assert lab.client.measure_outage_s(began_s) < OUTAGE_S_MAX, lab.read_logs()
+
+
+def test_address_that_networkd_removes_is_restored_at_once(lab: FailureLab) -> None:
+    holder = await_renewals(lab)
+    network = f"[Match]\nName=eth1\n[Network]\nAddress=10.1.4.{holder.name[-1]}/24\nGateway=10.1.4.254\n"
+    holder.write("/etc/systemd/network/eth1.network", network)
+    holder.run("systemctl", "stop", "addresses")
+    monitor = ("--property=StandardOutput=truncate:/run/addresses", "ip", "-4", "monitor", "address")
+    holder.must("systemd-run", "--unit=addresses", "--collect", *monitor)
+    eventually(lambda: holder.must("cat", "/run/addresses"), what="the notice of a renewal")
+    began_s = time.monotonic()
+
+    holder.must("systemctl", "start", "systemd-networkd")
+    holder.must("/lib/systemd/systemd-networkd-wait-online", "--interface=eth1")
+    holder.must("networkctl", "reconfigure", "eth1")
+
+    removal = re.compile(rf"Deleted .* {lab.setup.virtual_ip}/")
+    eventually(lambda: removal.search(holder.must("cat", "/run/addresses")), what="the removal by networkd")
+    removed_s = time.monotonic()
+    eventually(lambda: lab.client.is_served(removed_s), what="an answer")
+    assert await_renewals(lab) is holder
     assert lab.client.measure_outage_s(began_s) < OUTAGE_S_MAX, lab.read_logs()
