@@ -173,7 +173,7 @@ class _NodeReboot(Struct, eq=False):
         self._verify_image()
 
     def _cancel_rollout(self, rollout: Rollout, member: NodeStatus) -> None:
-        commands = [rolling_reboot.CANCEL]
+        commands: list[tuple[str, ...]] = [rolling_reboot.CANCEL]
         if (
             member.drained and rollout.phase is not RolloutPhase.WAITING
         ):  # otherwise the standby is an operator's

@@ -10,7 +10,7 @@ A stuck queue is a hang unless one of these explains it, in this order:
                 That is no excuse once all its threads are blocked without a timeout.
     saturated   It exchanges data on other connections of this port.
     saturated   It waits for requests on idle connections of this port, and owes none an answer.
-    busy        It computes, reads or writes files, or waits for a timer or a back end while no thread waits for a lock.
+    busy        It computes, reads or writes files, or waits for a long timer or a back end while no thread waits for a lock.
 
 A hang leads to a recovery. So does being busy without I/O for DOUBT_S, which is then an endless loop or wait.
 """
@@ -29,6 +29,7 @@ from standfast.resources.endpoint import STARTUP_WAIT_S
 REPORT_S = 11  # with the sampling interval, a hang is in the status within 15 s
 BUSY_REPORT_S = 60  # a busy server that lets clients wait for less is only noted
 DOUBT_S = 240
+RETRY_S_MAX = 5  # well below REPORT_S, since the end of a long sleep also counts as a short one
 WORK_WINDOW_S = 8  # over which a server's use of the processor and of files is averaged
 BUSY_CPU_SHARE = 0.1  # of one core; the background threads of a deadlocked server use less
 BUSY_BYTES_PER_S = 16 * 1024
@@ -76,9 +77,10 @@ class Work(Struct, frozen=True):
 
     @property
     def is_delayed(self) -> bool:
-        """Whether the threads only wait for timers and other servers."""
+        """Whether the threads only wait for timers and other servers. Short sleeps alone are a retry loop."""
         kinds = self.kinds - {WaitKind.PROCESS}
-        return bool(kinds) and kinds <= {WaitKind.TIMER, WaitKind.NETWORK}
+        has_cause = WaitKind.NETWORK in kinds or any(wait.sleep_s > RETRY_S_MAX for wait in self.waits)
+        return has_cause and kinds <= {WaitKind.TIMER, WaitKind.NETWORK}
 
     def may_read(self, connections: Sequence[TcpSocket]) -> bool:
         """Return True if a request on one of the connections may wake a thread."""

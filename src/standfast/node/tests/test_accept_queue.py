@@ -131,6 +131,11 @@ HANG = "hung 12, failed 41"
             id="endless sleep",
         ),
         pytest.param(
+            lambda _: (1, [REQUEST, *list_waiting(1)], wait_for(replace(SLEEP, sleep_s=3))),
+            HANG,
+            id="endless retries",
+        ),
+        pytest.param(
             lambda _: (1, [REQUEST, *list_waiting(1)], wait_for(BACK_END_READ)),
             "busy 12, overloaded 61, failed 241",
             id="its back end never answers",

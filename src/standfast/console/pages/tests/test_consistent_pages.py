@@ -175,7 +175,8 @@ def test_primary_command_is_shown_if_all_nodes_know_it(released, primary):
 
 def test_dialogs_show_the_primary_command(tmp_path):
     visitor = visit(tmp_path, HEALTHY)
-    assert look(visitor, f"{ONE}/do/drain?name=vapp2").findtext(".//code") == "standfast node standby vapp2"
+    page = look(visitor, f"{ONE}/do/drain?name=vapp2")
+    assert page.findtext(".//code") == "standfast node standby vapp2 --yes"
     page = look(visitor, f"{ONE}/several?do=shutdown&on:vapp2=yes")
     assert texts(page, "output") == ["standfast node stop # on vapp2"]
 
