@@ -204,4 +204,5 @@ def test_start_of_a_problem_is_read_from_a_current_event_log(
     status = IncidentReader(str(tmp_path), wait_s=60).add_details(
         replace(STATUS, time_s=start_s + 60, problems=(problem,))
     )
-    assert status.problems[0].since_s == (start_s + shown_s if shown_s else 0)
+    unknown_s = problem.since_s if kind == ProblemKind.SERVICE_RECOVERING else 0
+    assert status.problems[0].since_s == (start_s + shown_s if shown_s else unknown_s)
