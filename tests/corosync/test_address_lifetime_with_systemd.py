@@ -179,7 +179,8 @@ def test_restart_of_the_unit_hands_the_address_over(lab: FailureLab) -> None:
 
 def test_address_that_networkd_removes_is_restored_at_once(lab: FailureLab) -> None:
     holder = await_renewals(lab)
-    network = f"[Match]\nName=eth1\n[Network]\nAddress=10.1.4.{holder.name[-1]}/24\nGateway=10.1.4.254\n"
+    # systemd 252 fails on an existing address that differs from its own only in the broadcast address.
+    network = f"[Match]\nName=eth1\n[Address]\nAddress=10.1.4.{holder.name[-1]}/24\nBroadcast=no\n"
     holder.write("/etc/systemd/network/eth1.network", network)
     holder.run("systemctl", "stop", "addresses")
     monitor = ("--property=StandardOutput=truncate:/run/addresses", "ip", "-4", "monitor", "address")
@@ -187,7 +188,7 @@ def test_address_that_networkd_removes_is_restored_at_once(lab: FailureLab) -> N
     eventually(lambda: holder.must("cat", "/run/addresses"), what="the notice of a renewal")
     began_s = time.monotonic()
 
-    holder.must("systemctl", "start", "systemd-networkd")
+    holder.must("systemctl", "start", "dbus", "systemd-networkd")
     holder.must("/lib/systemd/systemd-networkd-wait-online", "--interface=eth1")
     holder.must("networkctl", "reconfigure", "eth1")
 
