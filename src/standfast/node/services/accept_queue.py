@@ -77,10 +77,10 @@ class Work(Struct, frozen=True):
 
     @property
     def is_delayed(self) -> bool:
-        """Whether the threads only wait for timers and other servers. Short sleeps alone are a retry loop."""
+        """Whether the threads only wait for timers and other servers. A short sleep may be the retry of a lock."""
         kinds = self.kinds - {WaitKind.PROCESS}
-        has_cause = WaitKind.NETWORK in kinds or any(wait.sleep_s > RETRY_S_MAX for wait in self.waits)
-        return has_cause and kinds <= {WaitKind.TIMER, WaitKind.NETWORK}
+        may_retry = any(wait.kind is WaitKind.TIMER and wait.sleep_s <= RETRY_S_MAX for wait in self.waits)
+        return bool(kinds) and kinds <= {WaitKind.TIMER, WaitKind.NETWORK} and not may_retry
 
     def may_read(self, connections: Sequence[TcpSocket]) -> bool:
         """Return True if a request on one of the connections may wake a thread."""

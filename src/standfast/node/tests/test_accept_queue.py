@@ -131,9 +131,9 @@ HANG = "hung 12, failed 41"
             id="endless sleep",
         ),
         pytest.param(
-            lambda _: (1, [REQUEST, *list_waiting(1)], wait_for(replace(SLEEP, sleep_s=3))),
+            lambda _: (1, [REQUEST, *list_waiting(1)], wait_for(replace(SLEEP, sleep_s=3), BACK_END_READ)),
             HANG,
-            id="endless retries",
+            id="endless retries, beside an idle master process",
         ),
         pytest.param(
             lambda _: (1, [REQUEST, *list_waiting(1)], wait_for(BACK_END_READ)),
