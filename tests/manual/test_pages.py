@@ -104,7 +104,7 @@ def test_site_builds_with_every_page_in_its_search_index(tmp_path: Path):
     [
         (find_invalid_commands, "Run `standfast service mvoe web`.", '"mvoe"'),
         (find_invalid_commands, "Run `standfast status --jsno`.", "--jsno"),
-        (find_invalid_commands, "Run `standfast drain NODE`.", '"standfast node standby"'),
+        (find_invalid_commands, "Run `standfast drain NODE`.", 'unexpected argument "drain"'),
         (
             find_invalid_commands,
             "```bash\ntrue | sudo standfast move web\n```",

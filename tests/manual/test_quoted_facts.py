@@ -29,7 +29,7 @@ def test_stale_quotation_is_updated(stale, current):
     ("quotation", "error"),
     [
         ('[supported](platforms.md "Solaris")', "matches 0 rows"),
-        ('[supported](platforms.md "Ubuntu")', "quote the subject of one row"),
+        ('[supported](platforms.md "RHEL")', "quote the subject of one row"),
         ('[5 s](automatic-actions.md "tea break")', "unknown timer"),
         ('[a while](automatic-actions.md "stall_timeout")', "not a duration"),
     ],

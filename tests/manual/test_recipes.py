@@ -106,9 +106,10 @@ def test_attribute_declares_the_protocol_that_added_it(attribute: ServiceAttribu
     assert attribute.since == (0 if attribute.name in RELEASED_AGENTS["service"] else PROTOCOL_VERSION)
 
 
-def test_later_attribute_has_a_field_unless_earlier_releases_may_ignore_it() -> None:
-    later = [attribute for attribute in SERVICE_ATTRIBUTES if attribute.since > 1]
-    assert [attribute.name for attribute in later if not attribute.field] == ["description"]
+def test_attribute_that_the_previous_release_lacks_has_a_field() -> None:
+    assert [
+        attribute.name for attribute in SERVICE_ATTRIBUTES if attribute.since and not attribute.field
+    ] == []
 
 
 def test_field_of_each_attribute_is_in_the_model() -> None:

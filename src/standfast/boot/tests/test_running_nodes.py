@@ -209,7 +209,7 @@ def test_a_service_may_stop_with_its_only_node_unless_a_resource_objects() -> No
     command = build_start_command(
         json.decode(status("abc"), type=Status), ["a"], [f"Welcome\n{plan}\n", "?"], 60
     )
-    assert command[4:] == ("--without=b,c", "--may-stop=log", "--limit=60")
+    assert command[5:] == ("--without=b,c", "--may-stop=log", "--limit=60")
 
 
 def test_a_service_that_has_failed_ends_the_rollout(paths, tmp_path) -> None:

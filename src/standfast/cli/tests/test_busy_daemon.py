@@ -71,7 +71,7 @@ def started(incarnation: int) -> DaemonReport:
 
 
 def test_new_daemon_that_is_too_busy_to_say_what_runs_there_is_reported() -> None:
-    answers: Iterator[Answer] = iter((started(0), Acknowledged(), STATUS, started(1), BUSY))
+    answers: Iterator[Answer] = iter((STATUS, started(0), Acknowledged(), STATUS, started(1), BUSY))
     out, err = io.StringIO(), io.StringIO()
     assert (
         dispatch_command("standfast node restart-daemon", [], out, err, ask=lambda *_, **__: next(answers))

@@ -82,7 +82,7 @@ def test_times_are_those_that_the_daemon_applies(file):
     times = json.loads(run(file, "service show web --effective --json"))["effective"]["systemd:nginx"]
     assert [times[key] for key in ("start.timeout", "monitor.interval", "monitor.timeout")] == [
         "300s",
-        "10s",
+        "1s",
         "120s",
     ]
     assert "effective" not in run(file, "service show web --json")

@@ -96,7 +96,7 @@ def test_clone_has_one_table_with_a_menu_in_each_row(tmp_path, name):
         ["vapp3", "running", "secondary", "seeding 40%", "", ""],
     ]
     menu = {link.text: link.get("href") for link in table.xpath(".//tr[@data-key='vapp2']//details//a")}
-    assert list(menu) == ["Make primary", "Restart", "Disable", "Freeze", "Reseed"]
+    assert list(menu) == ["Make primary", "Restart", "Disable", "Freeze", "Reload", "Reseed"]
     assert menu["Make primary"] == "/clusters/shop/do/move?name=service%3Apg&target=vapp2"
     assert menu["Reseed"] == "/clusters/shop/do/reseed?name=service%3Apg&node=vapp2&preview=yes"
 

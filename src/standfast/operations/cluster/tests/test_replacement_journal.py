@@ -28,7 +28,6 @@ def make_database(journal):
         standby_nodes=(),
         is_enabled=True,
         journal=journal,
-        protocol=5,
     )
 
 

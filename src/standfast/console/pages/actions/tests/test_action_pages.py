@@ -158,7 +158,9 @@ def test_reseed_asks_for_the_node_and_then_for_a_confirmation(tmp_path: Path) ->
     form = html.fromstring(visitor.get(f"{ONE}/do/reseed?name=service:db")[1])
     assert form.xpath("//select[@name='node']/option/@value") == ["", "b"]
     assert form.xpath("//main//form/@method") == ["get"]
+    visitor.commands.outputs = {"standfast replica reseed": "the plan of the reseed"}
     text = visitor.get(f"{ONE}/do/reseed?name=service:db&node=b&preview=yes")[1]
+    assert "the plan of the reseed" in text
     assert "standfast replica reseed service:db b --yes" in text
     assert "the data of db on b will be deleted" in text
     status, text = visitor.send(f"{ONE}/do/reseed", name="service:db", node="b")
