@@ -160,7 +160,7 @@ def _judge_outcome(lab: Lab, event: Event, workload: Workload, starts_before: li
 
 def _judge_service_alerts(lab: Lab, event: Event, workload: Workload) -> Iterator[str]:
     """An alert that names no service counts against all of them if it is needless, or if it stays open."""
-    may_alert = event.is_harmful or event.may_alert
+    may_alert = event.is_harmful or event.may_alert or (event.is_upgrade and workload.is_down_for_upgrade)
     alerts: list[Alert] = []
     is_over: dict[int, bool] = {}
     for alert in (one for one in lab.alerts if one.since_ms >= lab.began_ms or not one.is_event):

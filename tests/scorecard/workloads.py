@@ -26,6 +26,7 @@ class Workload(NamedTuple):
     mountpoint: str = ""  # of a shared disk, whose label is the name of the service
     is_replicated: bool = False
     upgrade_starts: int = 0  # how often the scripts of its package start it during an upgrade
+    is_down_for_upgrade: bool = False  # they keep it stopped while they work, so an alert is true
     answer_s_max: float = ANSWER_S_MAX  # how long its client waits for an answer
 
 
@@ -169,6 +170,7 @@ WORKLOADS = (
         package="mariadb-server",
         unit="mariadb.service",
         upgrade_starts=1,  # they stop it before they open its data
+        is_down_for_upgrade=True,
         mountpoint="/var/lib/mysql",
     ),
     Workload(

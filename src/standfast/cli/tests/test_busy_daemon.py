@@ -14,6 +14,7 @@ from standfast.cli.tests.daemon_double import STATUS, serving
 from standfast.command_line.dispatch import dispatch_command
 from standfast.wire.control.daemon import DaemonReport
 from standfast.wire.control.protocol import Acknowledged, Answer, Failure
+from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
 
 BUSY = Failure(code="daemon-busy", text="too many clients are connected; try again when some have gone")
 CONF = '<cluster name="c" config_version="1"><clusternodes><clusternode name="n1" nodeid="1"/></clusternodes></cluster>'
@@ -71,7 +72,8 @@ def started(incarnation: int) -> DaemonReport:
 
 
 def test_new_daemon_that_is_too_busy_to_say_what_runs_there_is_reported() -> None:
-    answers: Iterator[Answer] = iter((STATUS, started(0), Acknowledged(), STATUS, started(1), BUSY))
+    current = replace(STATUS, protocol=PROTOCOL_VERSION_MIN)
+    answers: Iterator[Answer] = iter((current, started(0), Acknowledged(), STATUS, started(1), BUSY))
     out, err = io.StringIO(), io.StringIO()
     assert (
         dispatch_command("standfast node restart-daemon", [], out, err, ask=lambda *_, **__: next(answers))
