@@ -33,7 +33,6 @@ from standfast.agents.programs import REPORT_BYTES_MAX
 from standfast.cli.rollout import turn_checkpoint as rollout_note
 from standfast.cluster import entry, recording
 from standfast.cluster.replication import packed_entries
-from standfast.cluster.state import PROTOCOL_VERSION
 from standfast.conf.syntax import parse
 from standfast.console.api.clusters import NewCluster
 from standfast.console.http_errors import RequestError
@@ -175,8 +174,7 @@ READERS = (
         name="an entry of the cluster's log, a snapshot among them",
         writer="a member, maybe of another release",
         bytes_max=entry.ENTRY_BYTES_MAX,
-        sound=made(entry.Entry, entry.encode)
-        | made(entry.Entry, lambda one: entry.encode(one, PROTOCOL_VERSION)),
+        sound=made(entry.Entry, entry.encode),
         read=plain(entry.decode),
         refuses=(UnreadableError,),
         covers=("cluster/entry.py:decode",),
