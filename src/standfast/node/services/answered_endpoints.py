@@ -11,6 +11,7 @@ import msgspec
 
 from standfast.ids import ServiceName
 from standfast.linux.file_replacement import replace_file
+from standfast.linux.files import read_file
 from standfast.resources.endpoint import Endpoint
 
 FILE_NAME = "answered-endpoints"
@@ -25,7 +26,7 @@ class AnsweredEndpoints:
         self._path = run_dir / FILE_NAME
         self._saved: set[_Key] = set()
         with suppress(OSError, ValueError, msgspec.DecodeError):
-            self._saved = msgspec.json.decode(self._path.read_bytes(), type=set[_Key])
+            self._saved = msgspec.json.decode(read_file(self._path), type=set[_Key])
         self._inherited, self._current = set(self._saved), set(self._saved)
 
     def take_inherited(self, service: ServiceName, endpoint: Endpoint) -> bool:
