@@ -65,7 +65,7 @@ COMMANDS = {
     "rm/resource-defaults": "config set defaults.fs.force_unmount=1",
     "totem/interface": "cluster link set 0 {}",
     "totem/interface@linknumber": "cluster link set 0 knet_link_priority=1",
-    "clusternode/altname": f"cluster {LINK} port=5410",
+    "clusternode/altname": f"{LINK} port=5410",
     "clusternodes/clusternode": f"node set {A} {{}}",
     "clusternode/attribute": f"node set {A} attribute.site=a",
     "clusternode/capacity": f"node set {A} capacity.memory=8G",
