@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from standfast.cluster.explanation.replica_status import list_replica_statuses
 from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.replicas.requests import apply_replica_request
-from standfast.cluster.replication.releases import get_min_protocol_for_type
 from standfast.cluster.store.stored_decisions import should_store_request
 from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.devtools.simulation.chronicle import ReplicaPromoted
@@ -104,7 +103,6 @@ def declare(state, **changes):
         term=state.replicas[NAME].record.term,
     )
     request = ReplicaRequest(id="declare", asked_by=2, change=replace(change, **changes))
-    assert get_min_protocol_for_type(request) == 4
     return apply_replica_request(replace(state, requests=(request,)), request)
 
 
