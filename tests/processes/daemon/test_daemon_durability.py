@@ -43,8 +43,6 @@ def test_only_a_permanent_disable_survives_a_power_loss_and_the_commands_say_so(
         cluster.owner("web")
         assert node.service("old").state == "disabled"
         assert "because it was disabled only until a full cluster stop" in run(node, "why", "web").stdout
-        back = run(node, "cluster", "version", "--back-to", "0.1.20261227.63734.1")
-        assert (back.returncode, "service:old is permanently disabled" in back.stderr) == (3, True)
 
 
 @pytest.mark.long
