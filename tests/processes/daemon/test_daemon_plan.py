@@ -109,7 +109,6 @@ def test_confirmation_covers_a_newer_plan_only_if_that_interrupts_nothing_more()
             "-c",
             STANDFAST,
             "config",
-            "config",
             "apply",
             written(cluster, cluster.conf(version=2)),
         ]
