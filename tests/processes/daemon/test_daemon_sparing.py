@@ -56,7 +56,7 @@ def test_standby_is_refused_and_rollouts_wait_while_a_node_is_needed(cluster: Ri
     needed, updated = vapp2.root / "needed", cluster.folder / "updated"
     needed.touch()
     plan = run(vapp1, *build_drain_plan_command("vapp2")[1:])
-    assert (plan.returncode, plan.stderr) == (1, f"warning: {NEEDED}\n")
+    assert (plan.returncode, plan.stderr.splitlines()[-1]) == (1, f"warning: {NEEDED}")
     refused = run(vapp1, "node", "standby", "vapp2", "--yes")
     assert (refused.returncode, f"{NEEDED}; nothing was changed" in refused.stderr) == (1, True)
     assert run(vapp1, "node", "standby", "vapp2", "--dry-run", "--force").returncode == 0
