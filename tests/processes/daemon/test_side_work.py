@@ -139,7 +139,7 @@ def test_defect_in_a_check_or_decision_fails_its_command_unless_it_is_in_the_cor
     switch_on(cluster, "propose_fence_on_failed_stop")
     for fault, command in (
         ("_decide_drain", f"node standby {second.name} --yes"),
-        ("_decide_leave", "leave"),
+        ("_decide_leave", "node stop --no-check"),
         ("validate_permanent_operation", "service disable web --yes"),
         ("propose_config_step", "service delete web --yes"),
         ("list_added_conflicts", "service delete web --yes"),
