@@ -124,6 +124,6 @@ def test_check_warns_of_exactly_these_resources(bench: Bench) -> None:
         <fs name="b" device="LABEL=b" mountpoint="/mnt/manual"/><lvm name="b" vg_name="own"/></service></rm>
         <clusternodes><clusternode name="{os.uname().nodename}" nodeid="1"/></clusternodes></cluster>""")
     program = Path(sys.executable).with_name("standfast")
-    text = shell(bench, f"STANDFAST_PREFIX={bench.folder} {program} check {file}")
+    text = shell(bench, f"STANDFAST_PREFIX={bench.folder} {program} config check {file}")
     lines = [line.partition("cluster.conf:")[2][0] for line in text.splitlines() if "[I140]" in line]
     assert lines == list("23456"), text
