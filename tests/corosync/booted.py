@@ -119,6 +119,10 @@ class BootedMachine:
         # showing a lock file that the host has removed.
         for name in (".bashrc", ".profile", ".bash_profile"):
             self.put(f"/root/{name}", "")
+        # It stands for a physical server, even if the host is a guest.
+        detection = '#!/bin/sh\ncase "$1" in --vm) exit 1 ;; esac\nexec /usr/lib/systemd-detect-virt "$@"\n'
+        self.put("/usr/lib/systemd-detect-virt", Path("/usr/bin/systemd-detect-virt").read_bytes(), 0o755)
+        self.put("/usr/bin/systemd-detect-virt", detection, 0o755)
         self.put("/etc/fstab", "")
         self.put("/etc/hostname", f"{self.name}\n")
         self.put("/etc/hosts", HOSTS)
