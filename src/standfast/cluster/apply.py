@@ -21,6 +21,7 @@ from standfast.cluster.config import activation, staging
 from standfast.cluster.direct_requests import DIRECT_REQUESTS
 from standfast.cluster.fencing.distrusted_devices import apply_check_report, record_device_evidence
 from standfast.cluster.fencing.drill_quorum import explain_quorum_loss_by_drill
+from standfast.cluster.fencing.method_drills import record_drill_result
 from standfast.cluster.fencing.offline_nodes import clear_rejoined_victim
 from standfast.cluster.fencing.service_release import end_interrupted_stop, release_services
 from standfast.cluster.fencing.victim_last_report import describe_last_report
@@ -103,6 +104,7 @@ from standfast.services.state.sorted_records import (
 )
 from standfast.wire.control.fencing import AgentRun
 from standfast.wire.operations import Code
+from standfast.wire.protocol_versions import METHOD_DRILLS_SINCE
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
@@ -531,6 +533,7 @@ def _apply_operator_fence_request(
             state, fence=_update_fence_device_failures(state, request.victim, request.asked_by, request.runs)
         )
         state = record_device_evidence(state, request.evidence)
+        state = record_drill_result(state, request.victim, request.drill_result)
         return finish_request(finish_requested_fencing(state, request), request.id, Code.SUCCESS)
     return state
 
@@ -559,6 +562,7 @@ def begin_requested_fencing(state: ClusterState, request: FenceIntentRequest) ->
         by=request.asked_by,
         because=request.because,
         drill=request.drill,
+        method=request.method if state.protocol >= METHOD_DRILLS_SINCE else 0,
     )
     return replace(state, fence=begin_operator_fencing(state.fence, cut, state.now_ms))
 

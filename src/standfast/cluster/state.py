@@ -16,6 +16,7 @@ from standfast.cluster.store.durable_store import Store
 from standfast.conf.model import Cluster, ClusterNode
 from standfast.fencing.device_trust import DeviceEvidence
 from standfast.fencing.domain import FenceDomain
+from standfast.fencing.drill_result import DrillResult
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import Ballot, is_durable_majority
 from standfast.services.clones.notify_barrier import NotifyBarrier
@@ -181,7 +182,7 @@ class FenceIntentRequest(Struct, frozen=True, tag="CutRequest", kw_only=True):
     """Announces that an operator is about to fence a node from `asked_by`. A FencedRequest reports the result.
 
     `asker` is the incarnation of `asked_by`. `incarnation` is the victim's, or None if it was never seen. A `drill` is
-    allowed only on a node without services.
+    allowed only on a node without services, and uses only the fence method with the index `method`.
     """
 
     id: str
@@ -191,6 +192,7 @@ class FenceIntentRequest(Struct, frozen=True, tag="CutRequest", kw_only=True):
     incarnation: Incarnation | None
     because: Reason
     drill: bool = False
+    method: int = 0
 
 
 class FencedRequest(Struct, frozen=True, tag=True, kw_only=True):
@@ -208,6 +210,7 @@ class FencedRequest(Struct, frozen=True, tag=True, kw_only=True):
     because: Reason = NO_REASON
     failed: bool = False
     evidence: tuple[DeviceEvidence, ...] = ()
+    drill_result: DrillResult | None = None
 
 
 class CheckRequest(Struct, frozen=True, tag=True, kw_only=True):

@@ -41,7 +41,7 @@ class CheckReport(Struct, frozen=True, kw_only=True):
 
     `round` is the number of the last check requested by an operator, and `version` is the configuration version.
     `at_s` is the Unix time of the check. `joined_s` is the Unix time at which a node last joined; that node may
-    have come back with one power supply still off.
+    have come back with one power supply still off. `is_physical` means that node `by` is not a virtual machine.
     """
 
     by: NodeId
@@ -51,6 +51,7 @@ class CheckReport(Struct, frozen=True, kw_only=True):
     joined_s: int = 0
     paths: tuple[FencePath, ...] = ()
     evidence: tuple[DeviceEvidence, ...] = ()
+    is_physical: bool = False
 
 
 DeviceChange = tuple[NodeId, str, int]

@@ -24,6 +24,7 @@ class Cut(Struct, frozen=True, kw_only=True):
 
     `heard` means that a machine with this node ID has been seen since: either it has already rebooted and will
     report that, or it was never off. `drill` means that the node runs no services and must not be assigned any.
+    A drill uses only the fence method with the index `method`.
     """
 
     nodeid: NodeId
@@ -31,6 +32,7 @@ class Cut(Struct, frozen=True, kw_only=True):
     by: NodeId
     because: Reason
     drill: bool = False
+    method: int = 0
     until_ms: int | None = None
     heard: bool = False
     text: str = ""

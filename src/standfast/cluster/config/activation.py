@@ -12,6 +12,7 @@ from standfast.cluster.config.renames import find_renames
 from standfast.cluster.entry import ConfigWritten
 from standfast.cluster.fencing.distrusted_devices import record_distrusted_outlets
 from standfast.cluster.fencing.fence_delays import apply_new_fence_delays
+from standfast.cluster.fencing.method_drills import forget_drills_with_old_secrets
 from standfast.cluster.fencing.service_release import revoke_releases
 from standfast.cluster.modes import StopPhase, get_stop_phase
 from standfast.cluster.proposal import ActivateConfig, BeginHalt, FinishDistribution
@@ -81,7 +82,7 @@ def activate_config(state: ClusterState, proposal: ActivateConfig) -> ClusterSta
     table = replace(build_vote_table(new), leaving=state.ballot.leaving)
     changes = compare_definitions(old, new)
     active = replace(
-        record_distrusted_outlets(state),
+        _prepare_fence_records(state, new),
         config=new,
         ballot=apply_quorum_event(state.ballot, VoteTableChanged(table)),
         document=request.document,
@@ -109,6 +110,11 @@ def activate_config(state: ClusterState, proposal: ActivateConfig) -> ClusterSta
     return (
         active if new.fence_daemon == old.fence_daemon else apply_new_fence_delays(active, old.fence_daemon)
     )
+
+
+def _prepare_fence_records(state: ClusterState, new: Cluster) -> ClusterState:
+    """Update what is stored about the fence devices, while their old settings are still known."""
+    return forget_drills_with_old_secrets(record_distrusted_outlets(state), new)
 
 
 def _list_estranged_nodes(state: ClusterState, kept: set[NodeId]) -> tuple[tuple[NodeId, str], ...]:
@@ -156,7 +162,7 @@ def begin_full_cluster_stop(state: ClusterState, proposal: BeginHalt) -> Cluster
         return state
     version = request.cluster.config_version
     halting = replace(
-        mark_nodes_for_removal(record_distrusted_outlets(state), request.cluster),
+        mark_nodes_for_removal(_prepare_fence_records(state, request.cluster), request.cluster),
         staging=None,
         halt=Halt(version=version, document=request.document, asked_by=request.asked_by),
         requests=tuple(r for r in state.requests if r.id != request.id),

@@ -22,6 +22,10 @@ from standfast.wire.reason_encoding import encode_reason
 FIELDS_SINCE: dict[str, int] = {
     **{f"Service.{attribute.field}": attribute.since for attribute in LATER_ATTRIBUTES},
     "Objection.is_sole_copy": 8,
+    "Cut.method": 8,
+    "CutRequest.method": 8,
+    "FencedRequest.drill_result": 8,
+    "CheckReport.is_physical": 8,
     "EndpointResults.stale_copies": 8,
     "ServiceRecord.stale_copies": 8,
 }
@@ -29,6 +33,7 @@ FIELDS_SINCE: dict[str, int] = {
 
 KINDS_SINCE: dict[str, int] = {
     "restart-primary": 8,
+    "DrillResult": 8,
 }
 """The version that added a record type, an enumeration or one of its values ("ServiceState.paused").
 

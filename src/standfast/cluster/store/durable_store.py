@@ -72,6 +72,7 @@ TOKENS = "tokens"  # the number of the last block of fencing tokens
 FENCED = "fenced"  # by node id: JSON of its last Fencing, until it is online again
 DISTRUST = "distrust"  # by "NODEID TARGET": JSON of the DeviceEvidence against a fence device
 DRILLED = "drilled"  # by node id: the driver of the watchdog that has reset it in a drill
+METHOD_DRILLS = "method-drills"  # by node id: JSON of the last DrillResult of each of its fence methods
 FIELDS = "fields"  # by service name: JSON of the stored fields of its ServiceRecord
 MEMBER = "member"  # by node id: the boot ID with which it is online, or LOST until it has been fenced
 JOINED = "joined"  # by node id: the Unix time at which it last became a member, for failback delays

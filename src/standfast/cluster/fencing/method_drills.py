@@ -1,0 +1,68 @@
+"""Keeps the last drill of each fence method in the durable store, so that every node knows it, also after a cold start.
+
+Only a drill proves a method: a device that answers a query may lack the permission to switch, or feed only one of two
+power supplies. A result applies for as long as the method has the settings with which it was drilled.
+"""
+
+from collections.abc import Iterable
+
+from standfast.cluster.state import ClusterState
+from standfast.cluster.store.durable_store import METHOD_DRILLS, StoredRecord, decode_value, get_record
+from standfast.cluster.store.store_replication import write_record_if_changed
+from standfast.cluster.store.stored_text import encode_stored_text
+from standfast.conf.model import Cluster, FenceMethod
+from standfast.fencing.drill_result import DrillResult, compute_method_digest, list_tested_settings
+from standfast.ids import NodeId
+from standfast.wire.protocol_versions import METHOD_DRILLS_SINCE
+
+
+def find_drill_result(state: ClusterState, nodeid: NodeId, method: FenceMethod) -> DrillResult | None:
+    """Return the last drill of one of a node's methods with its present settings, or None if it has had none."""
+    results = _read_results(state, nodeid)
+    return results.get(compute_method_digest(method)) if results else None
+
+
+def find_slowest_cut_ms(state: ClusterState, nodeid: NodeId) -> int:
+    """Return the longest time that a drilled method has taken to power this node off, or 0 if none has."""
+    results = (find_drill_result(state, nodeid, method) for method in _list_methods(state.config, nodeid))
+    return max((result.cut_ms for result in results if result is not None), default=0)
+
+
+def record_drill_result(state: ClusterState, nodeid: NodeId, result: DrillResult | None) -> ClusterState:
+    """Store the result of a drill, and drop those for settings that the node no longer has. Part of `apply`."""
+    if result is None or state.protocol < METHOD_DRILLS_SINCE:
+        return state
+    results = _read_results(state, nodeid) | {result.digest: result}
+    configured = set(map(compute_method_digest, _list_methods(state.config, nodeid)))
+    return _write_results(state, nodeid, (results[digest] for digest in sorted(configured & results.keys())))
+
+
+def forget_drills_with_old_secrets(state: ClusterState, new: Cluster) -> ClusterState:
+    """Drop the drills of methods in which `new` changes only a secret, since their digests cannot show that.
+
+    An SNMP community or an API key selects the account, and the new one may not be allowed to switch. Part of `apply`.
+    """
+    if state.protocol < METHOD_DRILLS_SINCE:
+        return state
+    for node in new.nodes:
+        results = _read_results(state, node.nodeid)
+        old = [list_tested_settings(method) for method in _list_methods(state.config, node.nodeid)]
+        changed = {compute_method_digest(m) for m in node.methods if list_tested_settings(m) not in old}
+        kept = (result for digest, result in results.items() if digest not in changed)
+        state = _write_results(state, node.nodeid, kept)
+    return state
+
+
+def _list_methods(config: Cluster, nodeid: NodeId) -> tuple[FenceMethod, ...]:
+    return next((node.methods for node in config.nodes if node.nodeid == nodeid), ())
+
+
+def _read_results(state: ClusterState, nodeid: NodeId) -> dict[str, DrillResult]:
+    results = decode_value(get_record(state.store, METHOD_DRILLS, str(nodeid)), list[DrillResult])
+    return {result.digest: result for result in results or ()}
+
+
+def _write_results(state: ClusterState, nodeid: NodeId, results: Iterable[DrillResult]) -> ClusterState:
+    kept = tuple(results)
+    text = encode_stored_text(kept) if kept else ""
+    return write_record_if_changed(state, StoredRecord(METHOD_DRILLS, str(nodeid), permanent=text))
