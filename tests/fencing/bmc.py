@@ -20,7 +20,7 @@ set_working_mc 0x20
   endlan
   chassis_control "{switch} power"
   user 1 true "" "test" user 10 none md2 md5 straight
-  user 2 true "admin" "{password}" admin 10 none md2 md5 straight
+  user 2 true "admin" "{password}" admin 60 none md2 md5 straight
 """
 
 COMMANDS = """mc_setbmc 0x20
@@ -29,15 +29,16 @@ sel_enable 0x20 1000 0x0a
 mc_enable 0x20
 """
 
-SWITCH = """#!/bin/sh
-# ARG get power | ARG set power 0|1
-power() {{ {python} -m standfast.agents.fence_lab --ip={power} --plug={machine} --action="$1" >&2; }}
-case "$2 $3 $4" in
-"get power "*) power status; case $? in 0) echo power:1 ;; 2) echo power:0 ;; *) exit 1 ;; esac ;;
-"set power 0") power off ;;
-"set power 1") power on ;;
-*) exit 1 ;;
-esac
+# ipmi_sim runs this for each request, and waits for it, so it imports as little as possible.
+SWITCH = """#!{python} -IS
+import _socket, sys
+action = {{"get power": "status", "set power 0": "off", "set power 1": "on"}}[" ".join(sys.argv[2:])]
+controller = _socket.socket(_socket.AF_UNIX)
+controller.connect("{power}")
+controller.sendall(f"{{action}} {machine}\\n".encode())
+state = {{b"ok off\\n": 0, b"ok on\\n": 1}}[controller.recv(1024)]
+if action == "status":
+    print(f"power:{{state}}")
 """
 
 

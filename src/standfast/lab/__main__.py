@@ -91,6 +91,7 @@ def _up(options: Invocation, lab: Lab, out: TextIO) -> int:
         disks=options.disks or 0,
         watchdogs=options.watchdogs,
         postgresql=options.postgres,
+        router=True,
     )
     started = Lab.up(wanted, lambda text: print(text, file=out, flush=True))
     if options.postgres:

@@ -35,7 +35,8 @@ class LabOptions(Struct, frozen=True, kw_only=True):
     `daemon` and `sequencer` are command lines: None selects the default, and () runs nothing. `corosync`
     replaces the embedded engine. `agents` adds the management agents that the console needs, and an example
     service. `disks` is the number of shared disks, which every node sees as /dev/shared1 and so on.
-    `postgresql` gives each node its own PostgreSQL directories and a management agent.
+    `postgresql` gives each node its own PostgreSQL directories and a management agent. `router` makes the
+    client machine the default router of the nodes, if the lab has namespaces.
     """
 
     directory: Path
@@ -50,6 +51,7 @@ class LabOptions(Struct, frozen=True, kw_only=True):
     disks: int = 0
     watchdogs: bool = False  # implied by a configuration that needs them
     postgresql: bool = False
+    router: bool = False
 
 
 class _PairingCode(Struct, frozen=True):
@@ -112,6 +114,7 @@ def build_lab_layout(wanted: LabOptions) -> LabLayout:
         agents=wanted.agents or wanted.postgresql,
         private=layout.POSTGRESQL_DIRECTORIES if wanted.postgresql else (),
         disks=wanted.disks,
+        router=wanted.router,
         watchdogs=wanted.watchdogs or (wanted.config is not None and _needs_watchdogs(text)),
     )
 

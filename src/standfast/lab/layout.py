@@ -59,6 +59,7 @@ class LabLayout(Struct, frozen=True, kw_only=True):
     private: tuple[str, ...] = ()
     disks: int = 0  # number of shared disks
     watchdogs: bool = False
+    router: bool = False  # the client machine is the default router of the nodes
 
     @property
     def has_key(self) -> bool:

@@ -311,6 +311,8 @@ def _set_up_machine(boot: machine_protocol.Boot) -> None:
     if boot.disks:
         filesystem.mount_shared_disks(boot.disks)
     network.configure_machine(boot.machine)
+    if boot.layout.router and boot.machine.nodeid is not None:
+        network.add_default_route()
 
 
 async def _boot_and_run(supervisor: socket.socket) -> None:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from standfast.errors import StandfastError
 from standfast.lab import netlink
-from standfast.lab.layout import ISOLATED_NETWORK, MachineLayout, derive_mac_address
+from standfast.lab.layout import ISOLATED_NETWORK, MachineLayout, build_client_layout, derive_mac_address
 from standfast.linux.programs import run_program
 
 INTERFACE = "eth0"  # a machine's interface
@@ -113,6 +113,11 @@ def configure_machine(machine: MachineLayout) -> None:
     )
     if Path("/proc/sys/net/ipv6").exists():
         run_ip([f"addr add {network.address6(machine)}/64 dev {INTERFACE} nodad"])
+
+
+def add_default_route() -> None:
+    """Make the client machine the default router of this network namespace."""
+    run_ip([f"route add default via {ISOLATED_NETWORK.address(build_client_layout())}"])
 
 
 def _get_switch_name(machine: MachineLayout) -> str:
