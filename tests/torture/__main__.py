@@ -17,6 +17,7 @@ from pathlib import Path
 from threading import Event
 
 from tests.corosync import booted, lone_node
+from tests.fencing.ordinary_site import find_missing_packages
 from tests.simulation.breakages import SOURCE, Breakage, breakages, broken_tree
 from tests.torture.breakages import TORTURE_BREAKAGES
 from tests.torture.commands.strikes import STRIKES
@@ -25,6 +26,7 @@ from tests.torture.hosts.impairment import FAULTS
 from tests.torture.judge import Violation
 from tests.torture.postgresql.workload import find_bindir
 from tests.torture.seeds import open_trial, run_rounds
+from tests.torture.site.scenarios import POWER_SCENARIOS, WATCHDOG_SCENARIOS
 from tests.torture.trial import Interrupted
 from tests.torture.workload import (
     DATABASE_KINDS,
@@ -49,6 +51,7 @@ MODES = {
     "postgresql-hangs": "like --postgresql, and make the database's disks and processes hang",
     "probe": "turn the power probe on, and cut the power more often",
     "requires-quorum": "mix services with and without requires=quorum, and change them while fencing is impossible",
+    "site": "use a router, slow BMCs and default timers, and begin each round with a single fault of such a site",
     "watchdogs": "fence by watchdog leases alone, and begin each round with a fault that matters for leases",
 }
 OCF_KINDS = ("clones", "commands")
@@ -97,7 +100,7 @@ class Campaign:
         variant = Variant.from_seed(seed, *modes)
         _print_lines(f"seed {seed}: {variant}")
         console = not (
-            variant.commands or variant.endpoints or variant.hosts
+            variant.commands or variant.endpoints or variant.hosts or (variant.site and self._options.only)
         )  # the commands unpair and remove nodes
         with open_trial(
             seed, self._counts, self.interrupt, echo, *modes, parent=parent, console=console
@@ -122,7 +125,14 @@ class Campaign:
                 f" {counts['row']} acknowledged rows, {counts['kept slot']} kept slots,"
                 f" {counts['wrong edit']} wrong edits, {counts['restore']} restores"
             )
-        if "watchdogs" in modes:
+        if "site" in modes:
+            scenarios = ", ".join(
+                f"{name}: {counts[f'scenario {name}']}" for name in _list_site_scenarios(modes)
+            )
+            results += (
+                f", {counts['fence']} fencings, {counts['reset']} resets, scenarios passed ({scenarios})"
+            )
+        elif "watchdogs" in modes:
             results += f", {counts['lease scenario']} lease scenarios, {counts['reset']} resets"
         if "requires-quorum" in modes:
             results += (
@@ -152,6 +162,9 @@ def main() -> int:
     if ocf and not OCF_PROVIDERS.is_dir():
         print(f"torture: --{ocf} needs {OCF_PROVIDERS}; install resource-agents", file=sys.stderr)
         return 2
+    if "site" in options.modes and (missing := find_missing_packages()):
+        print(f"torture: --site needs more programs; install {', '.join(missing)}", file=sys.stderr)
+        return 2
     if database and not find_bindir():
         print(
             f"torture: --{database} needs a PostgreSQL server; install one, or set POSTGRESQL_BINDIR",
@@ -178,6 +191,10 @@ def main() -> int:
 
 def _find_mode(modes: list[str], kinds: tuple[str, ...]) -> str:
     return next((one for one in modes if one in kinds), "")
+
+
+def _list_site_scenarios(modes: list[str]) -> list[str]:
+    return list(WATCHDOG_SCENARIOS if "watchdogs" in modes else POWER_SCENARIOS)
 
 
 @contextmanager
@@ -227,15 +244,22 @@ def _parse_options() -> argparse.Namespace:
         "--only",
         action="append",
         default=[],
-        choices=(*PARTS, *FAULTS),
-        help="run only this part of --commands, or this fault of --hosts; can be repeated",
+        choices=(*PARTS, *FAULTS, *POWER_SCENARIOS | WATCHDOG_SCENARIOS),
+        help="run only this part of --commands, fault of --hosts or scenario of --site; can be repeated",
     )
     add("--plant", type=_find_breakage, metavar="NAME", help="run with this bug of breakages.toml")
     add("--verbose", action="store_true", help="print the sequence as it happens")
     options = parser.parse_args()
+    if "site" in options.modes and (others := sorted(set(options.modes) - {"site", "services", "watchdogs"})):
+        parser.error(f"--site does not apply to --{others[0]}")
     for part in options.only:
-        if (needed := "commands" if part in PARTS else "hosts") not in options.modes:
+        needed = "commands" if part in PARTS else "hosts" if part in FAULTS else "site"
+        if needed not in options.modes:
             parser.error(f"--only {part} needs --{needed}")
+        if needed == "site" and part not in (known := _list_site_scenarios(options.modes)):
+            parser.error(
+                f"--only {part} does not apply to this kind of fencing; choose among {', '.join(known)}"
+            )
         if part in PARTS and "hosts" in options.modes:
             parser.error(f"--only {part} does not apply to the rounds of --hosts")
     if "disks" in options.modes and all(one != "disks" for _, one in list_combinations(options.modes)):

@@ -46,42 +46,42 @@ def run_scenario(trial: Trial, seed: int, number: int) -> None:
 
 def lose_power(trial: Trial, rng: Random) -> None:
     """Power off a node that runs a server."""
-    owner = _choose_owner(trial, rng)
-    with _expect_failover(trial, owner):
+    owner = choose_owner(trial, rng)
+    with expect_failover(trial, owner):
         trial.switch_power(owner, "off")
 
 
 def isolate_owner(trial: Trial, rng: Random) -> None:
     """Cut all links of a node that runs a server."""
-    owner = _choose_owner(trial, rng)
-    with _expect_failover(trial, owner):
-        _cut_links(trial, owner, trial.names)
+    owner = choose_owner(trial, rng)
+    with expect_failover(trial, owner):
+        cut_links(trial, owner, trial.names)
 
 
 def fail_stops(trial: Trial, rng: Random) -> None:
     """Isolate a node whose scripts fail or hang when they are stopped, so that only its watchdog ends their servers."""
-    owner = _choose_owner(trial, rng, "script")
-    with _expect_failover(trial, owner):
+    owner = choose_owner(trial, rng, "script")
+    with expect_failover(trial, owner):
         _break_stops(trial, owner, rng.choice(("failed-stop", "hung-stop")))
-        _cut_links(trial, owner, trial.names)
+        cut_links(trial, owner, trial.names)
 
 
 def pause_owner(trial: Trial, rng: Random) -> None:
     """Suspend a whole node, and let it continue after the failover if its watchdog has not reset it."""
-    owner = _choose_owner(trial, rng)
-    with _expect_failover(trial, owner):
-        _suspend_node(trial, owner)
+    owner = choose_owner(trial, rng)
+    with expect_failover(trial, owner):
+        suspend_node(trial, owner)
     _resume_node(trial, owner)
     trial.watch(2)
 
 
 def lose_daemon(trial: Trial, rng: Random) -> None:
     """Kill or suspend the daemon of a node, whose servers go on. Sometimes the node is also isolated."""
-    owner = _choose_owner(trial, rng)
-    with _expect_failover(trial, owner):
+    owner = choose_owner(trial, rng)
+    with expect_failover(trial, owner):
         _signal_daemon(trial, owner, rng.choice((signal.SIGKILL, signal.SIGSTOP)))
         if rng.random() < 0.3:
-            _cut_links(trial, owner, trial.names)
+            cut_links(trial, owner, trial.names)
     trial.nodes.kill_daemon(owner, signal.SIGCONT)
 
 
@@ -91,11 +91,11 @@ def break_random_link(trial: Trial, rng: Random) -> None:
 
 def break_link(trial: Trial, node: str, peer: str) -> None:
     """Cut one link until all servers run without it. Only its two ends may suffer."""
-    with _spare_others(trial, {node, peer}):
+    with spare_others(trial, {node, peer}):
         servers = trial.list_running()
-        _cut_links(trial, node, (peer,))
+        cut_links(trial, node, (peer,))
         trial.watch(_get_reset_s(trial))
-        trial.await_absence("no failover", lambda: _describe_silent(trial, servers))
+        trial.await_absence("no failover", lambda: describe_silent(trial, servers))
 
 
 def flap_random_links(trial: Trial, rng: Random) -> None:
@@ -105,11 +105,11 @@ def flap_random_links(trial: Trial, rng: Random) -> None:
 
 def flap_links(trial: Trial, rng: Random, node: str, peer: str = "") -> None:
     """Let a node's link to `peer`, or else its cable, fail and return for longer than a lease lasts."""
-    with _spare_others(trial, {node, peer}):
+    with spare_others(trial, {node, peer}):
         end_s = time.monotonic() + _get_reset_s(trial)
         while time.monotonic() < end_s:
             for down_s, up_s in [rng.choice(FLAPS_S)] * FLAPS_IN_A_ROW:
-                _cut_links(trial, node, (peer,) if peer else trial.names)
+                cut_links(trial, node, (peer,) if peer else trial.names)
                 trial.watch(down_s)
                 trial.nodes.restore_links()
                 trial.watch(up_s)
@@ -125,7 +125,7 @@ def fence_in_maintenance(trial: Trial, rng: Random) -> None:
     servers = trial.list_running()
     trial.set_flag(operator, DRAINED, idle, value=True, permanent=True)
     trial.await_answers()
-    trial.await_absence("no failover", lambda: _describe_silent(trial, servers))
+    trial.await_absence("no failover", lambda: describe_silent(trial, servers))
     _run_command(trial, operator, "standfast cluster maintenance on --yes")
     scripts = sorted(pair for pair in trial.list_running().items() if pair[0].startswith("script"))
     if scripts:
@@ -133,11 +133,11 @@ def fence_in_maintenance(trial: Trial, rng: Random) -> None:
         trial.causes.services.add(map_servers(trial.expected.services)[server])
         _run_command(trial, owner, f"{trial.workload.directory}/by-hand {server} stop")
         _run_command(trial, idle, f"{trial.workload.directory}/by-hand {server} start")
-    _cut_links(trial, idle, trial.names)
+    cut_links(trial, idle, trial.names)
     trial.watch(rng.choice((0, 10)))
     _run_command(trial, operator, f"standfast fence node {idle} --yes")
     if _run_command(trial, operator, "standfast cluster maintenance off --yes"):
-        trial.await_absence("no failover", lambda: _describe_silent(trial, servers))
+        trial.await_absence("no failover", lambda: describe_silent(trial, servers))
         trial.watch(2)
         return
     trial.nodes.restore_links()
@@ -158,7 +158,7 @@ def return_behind_broken_links(trial: Trial, rng: Random) -> None:
     for node in leavers:
         trial.switch_power(node, "off")
     for node in leavers:
-        _cut_links(trial, node, set(trial.names) - set(leavers))
+        cut_links(trial, node, set(trial.names) - set(leavers))
     for node in leavers:
         trial.switch_power(node, "on")
     # They boot, form a cluster, wait for the absent nodes, and then wait for the longest lease of any release.
@@ -167,16 +167,16 @@ def return_behind_broken_links(trial: Trial, rng: Random) -> None:
 
 def change_timeout_and_isolate(trial: Trial, rng: Random) -> None:
     """Isolate a node whose stops hang while the watchdog's timeout changes, so that it may know either value."""
-    owner = _choose_owner(trial, rng, "script")
-    with _expect_failover(trial, owner):
+    owner = choose_owner(trial, rng, "script")
+    with expect_failover(trial, owner):
         _break_stops(trial, owner, "hung-stop")
         change_watchdog_timeout(trial, rng)
         trial.watch(rng.uniform(0.5, 4), until=lambda: not trial.pending)
-        _cut_links(trial, owner, trial.names)
+        cut_links(trial, owner, trial.names)
 
 
 def change_watchdog_timeout(trial: Trial, rng: Random) -> None:
-    device = trial.workload.watchdog_device
+    device = trial.workload.added_device
     is_short = int(device.get("watchdog_timeout", WATCHDOG_S_MIN)) == WATCHDOG_S_MIN
     timeout_s = device["watchdog_timeout"] = str(WATCHDOG_S if is_short else WATCHDOG_S_MIN)
     trial.update_services(choose_node(trial, rng), trial.expected.services, f"watchdog_timeout={timeout_s}")
@@ -185,7 +185,7 @@ def change_watchdog_timeout(trial: Trial, rng: Random) -> None:
 def stall_node(trial: Trial, rng: Random) -> None:
     """Suspend a node for about the watchdog's timeout, so that it may or may not be reset."""
     node = rng.choice(trial.names)
-    _suspend_node(trial, node)
+    suspend_node(trial, node)
     trial.watch(rng.uniform(1, WATCHDOG_S))
     _resume_node(trial, node)
 
@@ -199,7 +199,7 @@ def stall_daemon(trial: Trial, rng: Random) -> None:
 
 
 @contextmanager
-def _spare_others(trial: Trial, faulty: Collection[str]) -> Iterator[None]:
+def spare_others(trial: Trial, faulty: Collection[str]) -> Iterator[None]:
     """Raise Violation after the block if it has interrupted a server on a node that is not `faulty`."""
     writes = trial.judge.last_writes
     before = [writes[server] for server, node in trial.list_running().items() if node not in faulty]
@@ -213,7 +213,7 @@ def _spare_others(trial: Trial, faulty: Collection[str]) -> Iterator[None]:
 
 
 @contextmanager
-def _expect_failover(trial: Trial, owner: str) -> Iterator[None]:
+def expect_failover(trial: Trial, owner: str) -> Iterator[None]:
     """Wait after the block until the node's servers run again, and require that no others were interrupted."""
     writes = trial.judge.last_writes
     before = [writes[server] for server, node in trial.list_running().items() if node == owner]
@@ -232,17 +232,17 @@ def _expect_failover(trial: Trial, owner: str) -> Iterator[None]:
         ]
         return ", ".join(f"{server} of {owner} has not been recovered" for server in waiting)
 
-    with _spare_others(trial, {owner}):
+    with spare_others(trial, {owner}):
         yield
         trial.await_absence("no failover", describe_waiting)
         trial.watch(2)  # an instance that was not stopped writes again
 
 
-def _describe_silent(trial: Trial, servers: Collection[str]) -> str:
+def describe_silent(trial: Trial, servers: Collection[str]) -> str:
     return ", ".join(f"{server} does not run" for server in sorted(servers - trial.list_running().keys()))
 
 
-def _choose_owner(trial: Trial, rng: Random, prefix: str = "") -> str:
+def choose_owner(trial: Trial, rng: Random, prefix: str = "") -> str:
     """Return a node that runs a server, if possible one whose name has this prefix."""
     running = trial.list_running()
     preferred = {node for server, node in running.items() if server.startswith(prefix)}
@@ -253,7 +253,7 @@ def _get_reset_s(trial: Trial) -> float:
     return trial.nodes.read_lease_plan(trial.names[0]).reset_ms / 1000 + SLACK_S
 
 
-def _cut_links(trial: Trial, node: str, peers: Collection[str]) -> None:
+def cut_links(trial: Trial, node: str, peers: Collection[str]) -> None:
     others = sorted(set(peers) - {node})
     trial.log(f"cut {node} off from {', '.join(others)}")
     for end in (node, *others):
@@ -274,7 +274,7 @@ def _signal_daemon(trial: Trial, node: str, number: signal.Signals) -> None:
     trial.nodes.kill_daemon(node, number)
 
 
-def _suspend_node(trial: Trial, node: str) -> None:
+def suspend_node(trial: Trial, node: str) -> None:
     trial.log(f"suspend {node}")
     trial.note_injection("suspend", node)
     trial.causes.faulty.add(node)

@@ -8,9 +8,11 @@ import socket
 import struct
 import subprocess
 import sys
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from subprocess import CompletedProcess
 from xml.etree import ElementTree
@@ -20,8 +22,11 @@ from tests.console.browser import Browser, signed_in
 from tests.corosync.booted import BootedMachine, some_machines
 from tests.corosync.power_strip import power_strip
 from tests.corosync.storm_lab import ask_power_switch
+from tests.fencing.ordinary_site import OrdinarySite, equip_site
+from tests.fencing.rack import PowerChange, PowerEvent, build_device_command
 from tests.support.daemon_calls import status_at
 from tests.torture.causes import Causes
+from tests.torture.site.judge import SEEN_ON
 from tests.torture.workload import OCF_PROVIDERS, PROGRAMS, Variant, Workload
 
 from standfast.conf.fencing.self_fencing import SelfFencingPlan, find_plan
@@ -34,6 +39,7 @@ from standfast.lab.layout import COROSYNC_DAEMON
 from standfast.wire.control.protocol import Status
 
 COMMAND_TIMEOUT_S = 120.0
+AGENT_PAUSE_S = 3  # between a fencing's status query and its off command, on a busy machine
 CONTROL_SOCKET = "/run/standfast/control.sock"
 
 
@@ -84,12 +90,15 @@ class Nodes(ABC):
         if action != "status":
             self.causes.faulty.add(node)
             self.causes.unpowered.add(node)
-        return ask_power_switch(self.power, action, node) == "ok on"
+        return self._ask_power_switch(node, action) == "ok on"
+
+    def _ask_power_switch(self, node: str, action: str) -> str:
+        return ask_power_switch(self.power, action, node)
 
     def read_boot_id(self, node: str) -> str:
         """Return "" for a node that is off."""
         with suppress(OSError):
-            if self.switch_power(node, "status"):
+            if ask_power_switch(self.power, "status", node) == "ok on":
                 return self._locate_boot_id(node).read_text()
         return ""
 
@@ -142,14 +151,19 @@ class LabNodes(Nodes):
             nodes += [node for _ in re.finditer(rb"lab: \S+ is reset: ", lines)]
         return nodes
 
-    def enable_watchdogs(self, node: str) -> dict[str, str]:
-        """Enable watchdog fencing as an operator does, and return the attributes of the new fence device."""
+    def add_fence_device(self, workload: Workload, *command: str) -> None:
+        """Run the command with which an operator adds a fence device, and keep its result for later versions."""
+        node = workload.variant.nodes[0]
         obstacle = wait_until_ready(self.lab, COMMAND_TIMEOUT_S)
         assert not obstacle, obstacle
-        result = self.run_command(node, "standfast", "fence", "watchdog", "enable", "--yes")
+        result = self.run_command(node, *command)
         assert result.returncode == 0, result
-        (device,) = ElementTree.parse(self._locate_configuration(node)).iter("fencedevice")
-        return device.attrib
+        cluster = ElementTree.parse(self._locate_configuration(node))
+        (workload.added_device,) = (device.attrib for device in cluster.iter("fencedevice"))
+        workload.added_methods = {
+            member.get("name"): ElementTree.tostring(member.find("fence"), encoding="unicode")
+            for member in cluster.iter("clusternode")
+        }
 
     def read_lease_plan(self, node: str) -> SelfFencingPlan:
         """Return the timeouts of watchdog fencing that follow from the node's cluster.conf."""
@@ -183,6 +197,39 @@ class LabNodes(Nodes):
 
     def _locate_boot_id(self, node: str) -> Path:
         return self.lab.place.get_machine_root(node) / "boot_id"
+
+
+class SiteNodes(LabNodes):
+    """Lab machines on an ordinary site. Their BMCs write to the journal, and share the fault "fencing.outage"."""
+
+    def __init__(self, site: OrdinarySite, workload: Workload) -> None:
+        super().__init__(site.lab, site.names)
+        self.site = site
+        self._workload = workload
+        site.rack.listener = self._record_power_event
+        site.rack.is_failing = partial(workload.has_fault, "fencing", "outage")
+
+    def lose_packets(self, node: str, percent: int) -> None:
+        """Let a node's cable lose packets until the links are restored. That excuses what its isolation would."""
+        self.causes.links |= {frozenset((node, peer)) for peer in self.site.names if peer != node}
+        self.causes.note_partition()
+        self.site.set_loss(node, percent)
+
+    def _restore_links(self) -> None:
+        self.site.repair_cables()
+
+    def _ask_power_switch(self, node: str, action: str) -> str:
+        if action == "off":
+            was_seen = time.monotonic() < self.site.rack.reported_on_s[node] + AGENT_PAUSE_S
+            self._workload.record_event("switched-off", node, SEEN_ON * was_seen)
+        return self.site.rack.switch_by_hand(action, node)
+
+    def _record_power_event(self, event: PowerEvent) -> None:
+        if event.change is PowerChange.ACCEPTED_OFF:
+            (peer,) = set(self.site.names) - {event.node}
+            self._workload.record_event("fence", event.node, peer)
+        else:
+            self._workload.record_event(event.change, event.node)
 
 
 class SystemdNodes(Nodes):
@@ -240,7 +287,7 @@ def boot_nodes(
         )
         disks = len(workload.variant.disks) + len(workload.variant.own_disks)
         options = LabOptions(directory=directory, config=config, corosync=True, disks=disks, agents=console)
-        options = replace(options, watchdogs=workload.variant.watchdogs)
+        options = replace(options, watchdogs=workload.variant.watchdogs, router=workload.variant.site)
         daemon = (sys.executable, *COROSYNC_DAEMON)
         if workload.variant.hosts:
             daemon = (sys.executable, "-P", f"{workload.directory}/impairable-daemon", *COROSYNC_DAEMON[2:])
@@ -248,11 +295,13 @@ def boot_nodes(
         if workload.variant.hangs:
             daemon = (f"{workload.directory}/mount-database", *daemon)
             options = replace(options, daemon=daemon)
-        with Lab.up(options) as lab:
-            nodes = LabNodes(lab, workload.variant.nodes)
+        with Lab.up(options) as lab, equip_site(lab, has_bmcs=workload.variant.has_bmcs) as site:
+            nodes = SiteNodes(site, workload) if workload.variant.site else LabNodes(lab, site.names)
             nodes.initialize_disks(workload.variant)
             if workload.variant.watchdogs:
-                workload.watchdog_device = nodes.enable_watchdogs(workload.variant.nodes[0])
+                nodes.add_fence_device(workload, "standfast", "fence", "watchdog", "enable", "--yes")
+            elif workload.variant.has_bmcs:
+                nodes.add_fence_device(workload, *build_device_command(site.names))
             if console:
                 nodes.console = signed_in(directory / "console", [start_console(lab)])
             yield nodes

@@ -37,6 +37,7 @@ from tests.torture.recovery import await_recovery
 from tests.torture.report.isolated_faults import check_isolated_faults
 from tests.torture.report.judge import check_report
 from tests.torture.requires_quorum import trial as quorum_trial
+from tests.torture.site import scenarios as site_scenarios
 from tests.torture.standby import boot_isolated_standby
 from tests.torture.statements.judge import check_statements
 from tests.torture.statements.lost_node import check_statements_before_fencing
@@ -202,21 +203,27 @@ def run_rounds(
         if variant.power_probe:
             trial.nodes.run_command(trial.names[0], "standfast", "fence", "check")  # proves the device
         trial.causes.begin_round(time.monotonic())
-        if variant.watchdogs:
-            lease_faults.run_scenario(trial, seed, number)
+        if variant.site or variant.watchdogs:
+            (site_scenarios if variant.site else lease_faults).run_scenario(trial, seed, number)
             kind.await_recovery(trial)
             trial.causes.begin_round(time.monotonic())
-        if variant.hosts:
-            host_operations.run_round(kind.operator, trial, seed, number)
-        else:
-            kind.run_round(trial, seed, number)
-        if not isinstance(trial, EndpointTrial | HostTrial):  # their rounds check the status themselves
-            check_statements(trial)
-        if kind.await_recovery and not variant.hosts:
-            _run_fixed_scenarios(trial, kind.await_recovery, seed, number)
+        if not (variant.site and trial.parts):  # a campaign has only its scenarios
+            _run_operations(trial, kind, seed, number)
         counts["round"] += 1
         if time.monotonic() > deadline:
             return
+
+
+def _run_operations(trial: Trial, kind: Kind, seed: int, number: int) -> None:
+    has_impaired_node = trial.workload.variant.hosts
+    if has_impaired_node:
+        host_operations.run_round(kind.operator, trial, seed, number)
+    else:
+        kind.run_round(trial, seed, number)
+    if not isinstance(trial, EndpointTrial | HostTrial):  # their rounds check the status themselves
+        check_statements(trial)
+    if kind.await_recovery and not has_impaired_node:
+        _run_fixed_scenarios(trial, kind.await_recovery, seed, number)
 
 
 def _run_fixed_scenarios(trial: Trial, recover: Callable[[Trial], None], seed: int, number: int) -> None:

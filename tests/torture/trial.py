@@ -14,6 +14,7 @@ from tests.torture.expectations import DISABLED, DRAINED, FROZEN, Decision, Expe
 from tests.torture.judge import Event as JournalEvent
 from tests.torture.judge import Judge, Violation
 from tests.torture.nodes import Nodes
+from tests.torture.site.judge import PowerJudge
 from tests.torture.workload import MARKER, Workload
 
 from standfast.devtools.simulation.config.structural_edits import Services
@@ -84,6 +85,8 @@ class Trial:
         self.workload = workload
         self.expected = Expectations(services, workload.variant.first_version)
         self.judge = Judge(self.expected.find_prohibition)
+        self.power = PowerJudge()
+        self.clean_exits: set[tuple[str, str]] = set()  # server and node
         self.log = transcript.add_line
         self.pending: dict[str, Command] = {}  # by subject: one command each, so that their order is known
         self.stopped: set[str] = set()  # nodes that were told to leave
@@ -127,6 +130,9 @@ class Trial:
                 self.counts[event.kind] += 1
             if event.kind == "crash":
                 self.crashed.add(event.server)
+            elif event.kind == "exit":
+                self.clean_exits.add((event.server, event.node))
+            self.power.check_event(event)
             if event.kind in FENCING_KINDS:
                 self.check_fencing(event.node, event.server)
             elif event.kind == "reset":

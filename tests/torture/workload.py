@@ -13,6 +13,7 @@ from uuid import UUID
 from msgspec.structs import replace
 from tests.torture.judge import Event
 
+from standfast.conf.build import PAIR_JOIN_S
 from standfast.conf.model import ResourceElement
 from standfast.devtools.simulation.config.structural_edits import Services, drop_resources_without_agent
 from standfast.resources.special_attributes import INDEPENDENT
@@ -49,6 +50,7 @@ class Variant(NamedTuple):
     recover: bool = False  # a lasting failure of the endpoint is a failure of its service
     requires_quorum: bool = False  # some services have requires="quorum"
     has_fence_device: bool = True
+    site: bool = False  # an ordinary site, with the default timers
     serial: int = 0  # rises by one from each seed to the next with the same combination and size
 
     @classmethod
@@ -56,13 +58,15 @@ class Variant(NamedTuple):
         """`modes` are names of options. Consecutive seeds run each of their combinations on two nodes and on three.
 
         Leases need a majority, so their clusters have three nodes, or sometimes five.
+        An ordinary site has three nodes with leases, and otherwise two.
         """
         combinations = list_combinations(modes)
         cycle, position = divmod(seed, 2 * len(combinations))
         workload, fencing = combinations[position // 2]
         first, second, hosts = bool(cycle & 1), bool(cycle & 2), "hosts" in modes
         is_database, hangs = workload in DATABASE_KINDS, workload == "postgresql-hangs"
-        needs_lab = hosts or bool(fencing)
+        site = "site" in modes
+        needs_lab = hosts or site or bool(fencing)
         storage_fencing = workload == "services" and second and not needs_lab
         if is_database:
             stays_off = not second
@@ -71,7 +75,9 @@ class Variant(NamedTuple):
         fence_disks = 3 if first and not (hosts and hangs) else 1  # a lab has at most eight disks
         size = 2 + seed % 2
         if fencing == "watchdogs":
-            size = 5 if workload == "services" and seed % 5 == 3 else 3
+            size = 5 if workload == "services" and seed % 5 == 3 and not site else 3
+        elif site:
+            size = 2
         return cls(
             nodes=tuple(f"vapp{number}" for number in range(1, size + 1)),
             systemd=workload in ("services", "clones") and first and not needs_lab,
@@ -90,6 +96,7 @@ class Variant(NamedTuple):
             recover=workload == "endpoints" and first,
             requires_quorum=workload == "requires-quorum",
             has_fence_device=workload != "requires-quorum" or first or needs_lab,
+            site=site,
             serial=cycle + position,
         )
 
@@ -99,9 +106,13 @@ class Variant(NamedTuple):
         return self.watchdogs or bool(self.fence_disks)
 
     @property
+    def has_bmcs(self) -> bool:
+        return self.site and not self.watchdogs
+
+    @property
     def first_version(self) -> int:
-        """The configuration version with which the rounds begin. Enabling the watchdogs is an update."""
-        return 2 if self.watchdogs else 1
+        """The configuration version with which the rounds begin. Adding the watchdogs or the BMCs is an update."""
+        return 2 if self.watchdogs or self.site else 1
 
     @property
     def own_disks(self) -> dict[tuple[str, str], int]:
@@ -122,6 +133,7 @@ class Variant(NamedTuple):
     def __str__(self) -> str:
         features = {
             f"{len(self.nodes)} nodes": True,
+            "an ordinary site": self.site,
             "one at a time impaired": self.hosts,
             "systemd and cgroup v2": self.systemd,
             "commands" if self.commands else "clones": self.clones,
@@ -164,8 +176,9 @@ class Workload:
     def __init__(self, directory: Path, variant: Variant) -> None:
         self.directory = directory
         self.variant = variant
-        # The attributes of the fence device that `standfast fence watchdog enable` has added; later versions keep it.
-        self.watchdog_device: dict[str, str] = {}
+        # The attributes of the fence device that a command has added, and each node's <fence>; later versions keep them.
+        self.added_device: dict[str, str] = {}
+        self.added_methods: dict[str, str] = {}
         self._offset = 0
         self._servers = 0
         shutil.copytree(PROGRAMS, directory)
@@ -179,6 +192,8 @@ class Workload:
         if variant.hosts or variant.commands or variant.endpoints:
             # A node that is merely slow must not be lost, because its fencing would be a violation.
             self.POST_JOIN_DELAY_S, self.TOKEN_MS = 120, 10_000
+        elif variant.has_bmcs:
+            self.POST_JOIN_DELAY_S = PAIR_JOIN_S  # the default, which is not written
 
     def read_events(self) -> list[Event]:
         """Return the complete journal lines that were added since the last call."""
@@ -192,8 +207,11 @@ class Workload:
         with (self.directory / "journal").open("a") as journal:
             journal.write(f"{time.time()} {kind} {node} {' '.join(details)}\n")
 
-    def inject_fault(self, subject: str, fault: str) -> None:
-        (self.directory / f"faults/{subject}.{fault}").touch()
+    def inject_fault(self, subject: str, fault: str, detail: str = "") -> None:
+        (self.directory / f"faults/{subject}.{fault}").write_text(detail)
+
+    def has_fault(self, subject: str, fault: str) -> bool:
+        return (self.directory / f"faults/{subject}.{fault}").exists()
 
     def clear_fault(self, subject: str, fault: str) -> None:
         (self.directory / f"faults/{subject}.{fault}").unlink(missing_ok=True)
@@ -238,15 +256,14 @@ class Workload:
     def write_configuration(self, version: int, services: Services, power: Path) -> Path:
         """Write a cluster.conf where all nodes can read it. `power` is the power controller's socket."""
         storage = self.variant.storage_fencing
-        has_device = bool(self.watchdog_device) if self.variant.watchdogs else self.variant.has_fence_device
+        adds_device = self.variant.first_version > 1
+        has_device = bool(self.added_device) if adds_device else self.variant.has_fence_device
         nodes, settings = "", self.render_node_settings(services)
         for number, node in enumerate(self.variant.nodes, 1):
             port = "" if self.variant.disks else f'port="{node}"'
             device = f'<device name="fence" {port} action="%s"/>'
             fence = f'<fence><method name="1">{device % self.variant.fence_action}</method></fence>'
-            if self.watchdog_device:
-                fence = f'<fence><method name="1"><device name="{self.watchdog_device["name"]}"/></method></fence>'
-            fence *= has_device
+            fence = self.added_methods.get(node, fence) * has_device
             unfence = f"<unfence>{device % 'on'}</unfence>" if storage else ""
             nodes += (
                 f'<clusternode name="{node}" nodeid="{number}">{fence}{unfence}{settings}</clusternode>\n'
@@ -257,15 +274,18 @@ class Workload:
         polling = ' status_poll_interval="2"' if self.variant.clones else ""
         probe = ' power_probe="1"' if self.variant.power_probe else ""
         device = f'<fencedevice name="fence" {self._render_fence_attributes(power)}/>'
-        if self.watchdog_device:
-            device = f"<fencedevice {_render_attributes(self.watchdog_device.items())}/>"
-        totem = "" if self.variant.watchdogs else f'<totem token="{self.TOKEN_MS}"/>'
-        # `standfast fence watchdog enable` raises the version of the first file by one.
-        config_version = version - 1 if self.variant.watchdogs and not has_device else version
+        if self.added_device:
+            device = f"<fencedevice {_render_attributes(self.added_device.items())}/>"
+        totem = "" if adds_device else f'<totem token="{self.TOKEN_MS}"/>'
+        daemon = f'<fence_daemon post_join_delay="{self.POST_JOIN_DELAY_S}"{probe}/>' * (
+            not self.variant.site
+        )
+        # The command that adds the device raises the version of the first file by one.
+        config_version = version - 1 if adds_device and not has_device else version
         path = self.directory / f"{version}.conf"
         path.write_text(f"""<cluster name="torture" config_version="{config_version}">
 <clusternodes>{nodes}</clusternodes>
-{cman}{totem}<fence_daemon post_join_delay="{self.POST_JOIN_DELAY_S}"{probe}/>
+{cman}{totem}{daemon}
 <fencedevices>{device * has_device}</fencedevices>
 <rm{polling}>{self.render_marker(version)}
 {self.render_services(services)}</rm></cluster>
