@@ -112,6 +112,6 @@ def _render_configuration(count: int, folder: Path, more: str) -> str:
 <rm><service name="{SERVICE}">
 <ip address="{ADDRESS}"/>
 <script name="http" file="/etc/init.d/httpd"/>
-<script name="database" file="{folder}/database"><action name="stop" timeout="300"/></script>
+<script name="database" file="{folder}/database"/>
 </service>{more}</rm></cluster>
 """
