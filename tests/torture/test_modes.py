@@ -26,3 +26,12 @@ def test_clusters_with_leases_survive_the_loss_of_a_node() -> None:
     variants = [Variant.from_seed(seed, "watchdogs") for seed in range(4)]
     assert [len(variant.nodes) for variant in variants] == [3, 3, 3, 5]
     assert all(variant.watchdogs and not variant.systemd for variant in variants)
+
+
+@pytest.mark.parametrize(("modes", "expected"), [("site", (2, True)), ("site watchdogs", (3, False))])
+def test_ordinary_site_has_two_nodes_with_bmcs_or_three_with_watchdogs(
+    modes: str, expected: tuple[int, bool]
+) -> None:
+    variants = [Variant.from_seed(seed, *modes.split()) for seed in range(8)]
+    assert {(len(variant.nodes), variant.has_bmcs) for variant in variants} == {expected}
+    assert not any(variant.systemd or variant.storage_fencing for variant in variants)
