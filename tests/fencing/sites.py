@@ -110,6 +110,28 @@ class Loopback:
         return Path(f"/proc/net/{kind}").read_text()
 
 
+class NetworkSite:
+    """The network namespace of a process, with an address of its own for one device."""
+
+    def __init__(self, pid: int, interface: str, address: str) -> None:
+        self.address = address
+        self._pid = pid
+        self._enter = ("nsenter", f"--target={pid}", "--net")
+        subprocess.run((*self._enter, "ip", "address", "add", f"{address}/24", "dev", interface), check=True)
+
+    def port(self, usual: int, kind: Kind) -> int:
+        """Return the usual port: nobody else has it at this address."""
+        return usual
+
+    def start(self, arguments: Sequence[str], log: int, environment: Mapping[str, str]) -> Program:
+        """Start a program there."""
+        return _Local((*self._enter, *arguments), log, environment)
+
+    def ports(self, kind: Kind) -> str:
+        """Return who listens there."""
+        return Path(f"/proc/{self._pid}/net/{kind}").read_text()
+
+
 class _Local:
     def __init__(self, arguments: Sequence[str], log: int, environment: Mapping[str, str]) -> None:
         self._process = subprocess.Popen(

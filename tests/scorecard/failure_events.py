@@ -11,13 +11,15 @@ from typing import NamedTuple
 from tests.corosync.booted import BootedMachine
 from tests.scorecard.events import freeze_file_system, freeze_processes
 from tests.scorecard.failure_lab import FailureLab, Link
-from tests.scorecard.failure_setups import Setup, Storage
+from tests.scorecard.failure_setups import SLOW_STOP_S, Setup, Storage
 from tests.scorecard.lab import run_in_parallel
-from tests.support.waiting import eventually
+from tests.support.waiting import WAIT_S_MAX, eventually
 
 SLOW_PORT_S = 30  # the listening and learning states of the spanning tree protocol
 PATIENCE_S = 30
 HUNG_DISK_PATIENCE_S = 150  # a monitor times out twice, two stops fail, and then the node is fenced
+LOSS_PERCENT = 60
+LOSS_S = 75  # longer than a lease and its watchdog's timeout
 IDLE_LINK_S = 15  # five times the time for which a link must be down to count as failed
 
 
@@ -35,6 +37,7 @@ class Failure(NamedTuple):
         True
     )  # another node could safely serve before the repair
     keeps_one_holder: bool = False  # the nodes can still see each other's virtual IP
+    is_orderly: bool = False  # no node may be fenced or reset
 
 
 @contextmanager
@@ -129,6 +132,39 @@ def _cut_all_power(lab: FailureLab, node: BootedMachine, _daemon: str) -> Iterat
     yield
 
 
+@contextmanager
+def _lose_packets(lab: FailureLab, node: BootedMachine, _daemon: str) -> Iterator[None]:
+    lab.set_loss(node, Link.CLUSTER, LOSS_PERCENT)
+    yield
+    lab.set_loss(node, Link.CLUSTER, 0)
+
+
+@contextmanager
+def _shut_down_active_node(lab: FailureLab, node: BootedMachine, _daemon: str) -> Iterator[None]:
+    lab.run_script(node, lab.setup.slow_down_stop)
+    _shut_down(lab, node)
+    yield
+
+
+@contextmanager
+def _shut_down_all(lab: FailureLab, node: BootedMachine, _daemon: str) -> Iterator[None]:
+    lab.run_script(node, lab.setup.slow_down_stop)
+    run_in_parallel(partial(_shut_down, lab), lab.nodes)
+    for machine in lab.nodes:
+        lab.power_on(machine)
+    yield
+
+
+def _shut_down(lab: FailureLab, node: BootedMachine) -> None:
+    node.run("systemctl", "poweroff")
+    eventually(lambda: not node.is_on, what="the shutdown", within_s=SLOW_STOP_S + WAIT_S_MAX)
+    lab.power_off(node)
+
+
+def _is_fenced(setup: Setup) -> bool:
+    return setup.has_bmcs or setup.has_watchdogs
+
+
 def _has_data(setup: Setup) -> bool:
     return setup.storage is not Storage.NONE
 
@@ -175,6 +211,16 @@ FAILURES = (
         keeps_one_holder=True,
     ),
     Failure(
+        "lossy-link",
+        f"A standby's cluster link loses {LOSS_PERCENT}% of its packets",
+        _lose_packets,
+        hits_standby=True,
+        lasts_s=LOSS_S,
+        patience_s=LOSS_S,
+        applies_to=_is_fenced,
+        keeps_one_holder=True,
+    ),
+    Failure(
         "standby-service-link",
         "A standby's link to the clients fails",
         partial(_cut_link, Link.SERVICE),
@@ -197,4 +243,19 @@ FAILURES = (
         lasts_s=SLOW_PORT_S,
     ),
     Failure("power-cut", "All nodes lose power, and boot at once", _cut_all_power, lasts_s=0),
+    Failure(
+        "slow-stop",
+        f"The active node shuts down, and its server needs {SLOW_STOP_S} s to stop",
+        _shut_down_active_node,
+        applies_to=_is_fenced,
+        is_orderly=True,
+    ),
+    Failure(
+        "shutdown",
+        "All nodes shut down with such a server, and then boot at once",
+        _shut_down_all,
+        lasts_s=0,
+        applies_to=_is_fenced,
+        is_orderly=True,
+    ),
 )

@@ -20,6 +20,9 @@ from pathlib import Path
 from typing import NamedTuple, Protocol, override
 
 from tests.corosync.booted import WAIT_S_MAX, BootedMachine, _switch
+from tests.fencing.ordinary_site import drop_frames
+from tests.fencing.rack import Rack, get_bmc_address, run_bmcs
+from tests.fencing.sites import NetworkSite
 from tests.scorecard.failure_setups import REMOTE_SERVER, Setup, Storage
 from tests.scorecard.lab import Lab, Manager, open_lab
 from tests.scorecard.outside import Client, serve_page
@@ -108,6 +111,13 @@ class FailureLab(Lab):
             _run_in_network(provider, _PROVIDER)
             stack.enter_context(serve_page(provider, (REMOTE_SERVER, 80)))
             self.run_on_switch(f"ip route add {REMOTE_SERVER} via {self.setup.virtual_ip}")
+        if self.setup.has_bmcs:
+            rack = Rack([node.name for node in self.nodes], self.switch_power)
+            switch = self._switches[Link.SERVICE]
+            places = {
+                node.name: NetworkSite(switch, "net1", get_bmc_address(node.name)) for node in self.nodes
+            }
+            stack.enter_context(run_bmcs(rack, places, self.directory / "bmcs"))
         if self.setup.storage is Storage.SHARED:
             disk = stack.enter_context(SharedDisk(self.directory, [node.name for node in self.nodes]))
             self.disks = dict.fromkeys(self.nodes, disk)
@@ -182,6 +192,10 @@ class FailureLab(Lab):
         with self._locks[node]:
             if node.is_on:
                 _run_in_network(self._switches[link], f"ip link set {self._ports[node, link]} {setting}")
+
+    def set_loss(self, node: BootedMachine, link: Link, percent: int) -> None:
+        """Let one cable lose a share of its frames in each direction, until the machine boots again."""
+        drop_frames(self._switches[link], {self._ports[node, link]: percent})
 
     def set_forwarding(self, node: BootedMachine, *, is_on: bool) -> None:
         """Let all switch ports of a machine forward or drop its packets. It keeps its carrier."""

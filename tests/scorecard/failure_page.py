@@ -47,10 +47,10 @@ is generated from the results of {runs}.
 
 - The nodes run systemd in namespaces of one machine, and boot in seconds. Each has one link for the cluster and \
 one for the clients. A node that is fenced or reset stays down until the repair.
-- The fence device, the watchdogs and the disks are simulated.
+- The BMCs are `ipmi_sim`. The watchdogs and the disks are simulated.
 - The client is outside the cluster. It connects five times a second, and gives up after 0.5 s without a connection \
 or 1 s without an answer, so times are accurate to about a second.
-- A failure lasts until another node serves the client. If the same node keeps serving, it lasts 15 to 50 s, so a \
+- A failure lasts until another node serves the client. If the same node keeps serving, it lasts 15 to 75 s, so a \
 later reaction is not shown. If none serves, the remedy in `standfast status` is run after 60 to 80 s, \
 or 2 minutes later if the data disk hangs.
 - After the repair, a remedy is run if the status shows it for 20 s, even if the cluster would retry later by itself.

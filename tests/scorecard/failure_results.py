@@ -84,6 +84,8 @@ def judge_outcome(setup: Setup, failure: Failure, outcome: Outcome) -> Iterator[
         yield "two nodes have the address"
     if outcome.has_moved and failure.hits_standby:
         yield "needless failover"
+    if outcome.fenced and failure.is_orderly:
+        yield "needless fencing"
     if outcome.recovery is Recovery.NEVER:
         yield "no recovery"
     elif outcome.recovery is not Recovery.UNAIDED and failure.is_survivable(setup):

@@ -1,14 +1,17 @@
 """The setups of the failure table. Each has the settings of its recipe in the manual, and no others."""
 
+import shlex
 from collections.abc import Mapping
 from enum import Enum, auto
 from typing import NamedTuple
 
+from tests.fencing.rack import OFF_DELAY_S, build_device_command
 from tests.manual.pages import read_example
 from tests.scorecard import protocols
 from tests.scorecard.workloads import WORKLOADS, Workload
 
 ANSWER_S_MAX = 1.0  # a hung server accepts connections, so this is the resolution of an outage
+SLOW_STOP_S = 60
 REMOTE_SERVER = "198.51.100.1"  # beyond the gateway
 PSQL = "psql --host 10.1.4.150 --username postgres --no-psqlrc --quiet --set ON_ERROR_STOP=1"
 CREATE_TABLE = "create table numbers (n int primary key)"
@@ -36,10 +39,12 @@ class Setup(NamedTuple):
     storage: Storage = Storage.NONE
     data_directory: str = ""  # the mount point of the data disk
     has_watchdogs: bool = False
+    has_bmcs: bool = False
     has_uplink: bool = False
     default_route: str = "via 10.1.4.254"
     begin_batch: str = ""  # leaves work open for a power cut
     use_space: str = ""  # writes until the server needs more room on its disk
+    slow_down_stop: str = ""  # makes the next clean stop of the server take SLOW_STOP_S
     targets_s: Mapping[str, float] = {}  # the longest outage, by failure
 
 
@@ -90,9 +95,11 @@ _WRITE_WAL = f"""
 yes "select pg_logical_emit_message(true, 'load', repeat('x', 1000000));" | head -100 | timeout 20 {PSQL} || true
 """
 _REDIS = _SERVERS["redis"]._replace(request=protocols.NumberedWrites(protocols.store_in_redis))
-_POWER_DEVICE = """
-standfast fence device add power fence_lab ipaddr=$(realpath /faults/../power) \
-    --node vapp1 port=vapp1 --node vapp2 port=vapp2
+# Redis saves a snapshot before it exits, and answers nobody meanwhile.
+_SLOW_SNAPSHOT = f"""
+export REDISCLI_AUTH=secret
+keys=$(redis-cli -h {_REDIS.address} dbsize)
+redis-cli -h {_REDIS.address} config set rdb-key-save-delay $(({SLOW_STOP_S} * 1000000 / keys)) | grep -x OK
 """
 
 ADDRESS = Setup(
@@ -149,15 +156,20 @@ POSTGRESQL = Setup(
 POWER = Setup(
     name="power",
     title="A service with power fencing",
-    description="Two nodes with a [fence device](fencing.md#adding-a-fence-device) that answers at once, and "
-    "[Redis on a shared disk](../workloads/servers.md#recipes). The client adds members to a set.",
+    description="Two nodes with [BMCs](fencing.md#adding-a-fence-device) and `fence_ipmilan`, and "
+    "[Redis on a shared disk](../workloads/servers.md#recipes). The client adds members to a set. "
+    f"The BMCs cut the power {OFF_DELAY_S:g} s after the command, keep their own power, and have not been drilled.",
     nodes=2,
-    workload=_REDIS._replace(recipe=_POWER_DEVICE + _REDIS.recipe),
+    workload=_REDIS._replace(
+        recipe=f"{shlex.join(build_device_command(('vapp1', 'vapp2')))}\n{_REDIS.recipe}"
+    ),
     virtual_ip=_REDIS.address,
     reaction_s=30,
     settle_s=_ROUTER_PROBE_S,
     storage=Storage.SHARED,
     data_directory=_REDIS.mountpoint,
+    has_bmcs=True,
+    slow_down_stop=_SLOW_SNAPSHOT,
     use_space=f"head -c 100000 /dev/zero | timeout 5 redis-cli -h {_REDIS.address} -a secret -x set load || true",
 )
 WATCHDOG = POWER._replace(
@@ -172,5 +184,6 @@ WATCHDOG = POWER._replace(
     reaction_s=50,
     settle_s=0,
     has_watchdogs=True,
+    has_bmcs=False,
 )
 SETUPS = (ADDRESS, GATEWAY, POSTGRESQL, WATCHDOG, POWER)

@@ -39,6 +39,8 @@ def build_run(outcomes: dict[tuple[str, str, str], Outcome | None], *, was_idle:
         ("power", "full-data-disk", {"recovery": Recovery.REPAIR}, []),
         ("power", "full-data-disk", {"recovery": Recovery.NEVER}, ["no recovery"]),
         ("watchdog", "pause", {"ran_twice": True}, ["the service runs twice"]),
+        ("watchdog", "shutdown", {"fenced": ("active node",)}, ["needless fencing"]),
+        ("watchdog", "lossy-link", {"fenced": ("standby",)}, []),
     ],
 )
 def test_outcome_is_judged(setup, failure, changes, faults):

@@ -16,7 +16,7 @@ from tests.scorecard.standfast_manager import RecipeStandfast
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(900)]
 
-PROGRAMS = ("cc", "corosync", "curl", "haproxy", "psql", "redis-server")
+PROGRAMS = ("cc", "corosync", "curl", "fence_ipmilan", "haproxy", "ipmi_sim", "nft", "psql", "redis-server")
 CELLS = [
     pytest.param(setup, failure, id=f"{setup.name}-{failure.name}")
     for setup in SETUPS
