@@ -1,4 +1,4 @@
-"""`./run check` refuses vague names in the source, and nested conditional expressions in the core."""
+"""`./run check` refuses vague names, nested conditional expressions in the core, and lazy imports in servers."""
 
 import pytest
 
@@ -18,6 +18,10 @@ NESTED = "state = 1 if a else 2 if b else 3"
         ("cluster/apply.py", NESTED, True),
         ("cluster/apply.py", "state = 1 if a else 2", False),
         ("cli/status.py", NESTED, False),
+        ("node/daemon/program.py", "lazy import ssl", True),
+        ("agents/cron.py", "lazy from zoneinfo import ZoneInfo", True),
+        ("agents/cron.py", "from zoneinfo import ZoneInfo", False),
+        ("cli/status.py", "lazy import ssl", False),
     ],
 )
 def test_violation_is_named_with_its_line(tmp_path, capsys, file, source, is_refused):

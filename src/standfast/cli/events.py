@@ -34,6 +34,7 @@ from standfast.wire.control.protocol import (
 from standfast.wire.control.status_rows import list_all_rows
 from standfast.wire.operations import Code, Operation
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+lazy from standfast.conf.load import load
 
 ANSWER_S_MAX = 30.0  # timeout for status queries; operations have none
 
@@ -160,8 +161,6 @@ def stop_processing() -> NoReturn:
 
 def _configured(name: str) -> tuple[Service, ResourceManager]:
     """Return the service as it is configured. Raises KeyError for an unknown one, StandfastError without a valid file."""
-    from standfast.conf.load import load  # slow to import and rarely needed
-
     path = paths_under(os.environ.get(PREFIX_VARIABLE, "")).cluster_conf
     loaded = load(path, Path(path).read_bytes())
     if loaded.cluster is None:

@@ -3,6 +3,8 @@
 import getopt
 from collections.abc import Sequence
 
+lazy from standfast.command_line.rhcs import render_rhcs_help
+
 Option = tuple[str, str]
 """An option as written, such as "-m" or "--json", and its argument ("" where it takes none)."""
 
@@ -13,8 +15,6 @@ class OptionError(Exception):
 
 def render_usage(name: str) -> str:
     """Return the help text of an RHCS command. The declarations are only loaded when help is needed."""
-    from standfast.command_line.rhcs import render_rhcs_help
-
     return render_rhcs_help(name)
 
 

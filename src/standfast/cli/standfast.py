@@ -10,6 +10,7 @@ from standfast.command_line.dispatch import dispatch_command
 from standfast.command_line.previous_release import translate_call
 from standfast.command_line.table import MAIN_PROGRAM
 from standfast.linux.command_wrapper import run_cli_main
+lazy from standfast.release import release
 
 VERSION = Option("-V, -v, --version", "Print the installed version and exit")
 Command(
@@ -24,8 +25,6 @@ Command(
 def main(argv: Sequence[str], out: TextIO, err: TextIO) -> int:
     """Run the subcommand that `argv` begins with and return its exit status."""
     if argv and argv[0] in VERSION.flags:
-        from standfast.release import release
-
         out.write(f"{MAIN_PROGRAM} {release()}\n")
         return 0
     argv = translate_call(argv, os.environ, is_terminal=out.isatty())

@@ -31,11 +31,13 @@ def _make_entry_point(module: str) -> Callable[[], int]:
 
 
 def _import_msgspec_alone() -> None:
-    """Import msgspec without its optional typing_extensions, which takes longer to load than msgspec itself."""
+    """Import msgspec without its optional typing_extensions, and leave its other formats until they are used."""
     if "typing_extensions" in sys.modules:
         return
     sys.modules["typing_extensions"] = None  # type: ignore[assignment]  # importing it raises ImportError
-    __import__("msgspec")
+    sys.set_lazy_imports("all")
+    __import__("msgspec.json")
+    sys.set_lazy_imports("normal")
     del sys.modules["typing_extensions"]
 
 

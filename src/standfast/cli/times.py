@@ -7,6 +7,7 @@ import re
 import time
 from collections.abc import Iterable
 from contextlib import suppress
+lazy from datetime import datetime
 
 from standfast.quantities import parse_duration_ms, parse_whole_seconds
 
@@ -50,8 +51,6 @@ def parse_past_time(text: str, now_ms: int) -> int:
 
 def parse_zoned_time(text: str) -> tuple[str, int]:
     """Return a time that names its zone as text with a numeric offset, and as Unix milliseconds. Raises ValueError."""
-    from datetime import datetime
-
     if (match := re.fullmatch(_ZONED_TIME, text.upper())) is None:
         raise ValueError('expected a time with its offset from UTC, such as "2026-03-01 14:02:00+01"')
     stamp = match[1].replace("T", " ") + (match[2] or "+00")

@@ -22,6 +22,12 @@ from standfast.command_line.declaration import (
 from standfast.command_line.table import MAIN_PROGRAM, find_form, is_subcommand, list_subcommands
 from standfast.errors import StandfastError
 from standfast.linux.command_wrapper import run_cli_main
+lazy from standfast.command_line.help import render_help, render_unlisted_commands, render_usage_error
+lazy from standfast.command_line.suggestions import (
+    describe_choices,
+    describe_unknown_command,
+    describe_unknown_option,
+)
 
 USAGE_STATUS = 2
 
@@ -57,16 +63,12 @@ def dispatch_command(
     try:
         if parser.parse():
             return args.run_subcommand(**dependencies)
-        from standfast.command_line.help import render_help, render_unlisted_commands
-
         text = render_help(args.command, args.command_name)
         (out if args.help else err).write(
             text + render_unlisted_commands(args.command_name) if parser.lists_all else text
         )
         return 0 if args.help else _get_usage_status(args.command)
     except UsageError as error:
-        from standfast.command_line.help import render_usage_error
-
         err.write(render_usage_error(args.command, str(error), args.command_name))
         return USAGE_STATUS if isinstance(error, UnknownCommandError) else _get_usage_status(args.command)
     except StandfastError as error:
@@ -143,8 +145,6 @@ class _CommandLineParser:
             return False
         is_group = bool(list_subcommands(args.command.name))
         if is_group and self._positional:
-            from standfast.command_line.suggestions import describe_unknown_command
-
             raise UnknownCommandError(describe_unknown_command(args.command_name, self._positional))
         if is_group or args.help:
             return False
@@ -260,8 +260,6 @@ class _CommandLineParser:
             return matches[0], known[matches[0]]
         if matches:
             raise UsageError(f'option "{flag}" is ambiguous; use {" or ".join(matches)}')
-        from standfast.command_line.suggestions import describe_unknown_option
-
         raise UsageError(describe_unknown_option(self._args.command, self._args.command_name, flag))
 
     def _read_value(self, option: Option, flag: str) -> str | None:
@@ -314,8 +312,6 @@ def _convert_value(parameter: Parameter, label: str, text: str) -> object:
     invalid = f'invalid value "{text}" for {label}'
     text = text.lower() if text.lower() in parameter.choices else text
     if parameter.choices and text not in parameter.choices:
-        from standfast.command_line.suggestions import describe_choices
-
         raise UsageError(f"{invalid}; {describe_choices(text, parameter.choices)}")
     try:
         return parameter.convert(text)

@@ -7,6 +7,7 @@ Once a release no longer mixes with 0.4.0, delete this module and its callers, a
 """
 
 from collections.abc import Mapping, Sequence
+lazy import re
 
 _AGENT_VARIABLE = "STANDFAST_ASKED_BY"  # set by the management agent, which runs 0.4.0 until it is restarted
 
@@ -62,8 +63,6 @@ def translate_call(
     translated = translate_console_call(arguments)
     if translated is arguments or _AGENT_VARIABLE in environ:
         return translated
-    import re
-
     is_known = not is_terminal and re.fullmatch("|".join(_DIRECT_CALLS), " ".join(arguments))
     return translated if is_known else arguments
 

@@ -1,9 +1,9 @@
 """The arguments, options and output that the editing commands have in common."""
 
-import getpass
 import re
 import shlex
 from collections.abc import Callable, Iterable, Sequence
+lazy import getpass
 
 from msgspec import json
 
@@ -15,9 +15,9 @@ from standfast.conf.edit.named_edits import MissingElementError, Settings
 from standfast.conf.edit.refusals import XML_NAME, check_xml_characters, make_edit_error
 from standfast.conf.service_attributes import parse_dependency
 from standfast.conf.syntax.document import Document
-from standfast.operations.config.preferred_move import PreferredMove
 from standfast.text import format_table, replace_unprintable
 from standfast.this_machine.conf_file import read_file
+lazy from standfast.operations.config.preferred_move import PreferredMove
 
 VALUE_BYTES_MAX = 4096  # of a value that is read from a file
 SETTING_HELP = (

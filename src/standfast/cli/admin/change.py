@@ -9,7 +9,6 @@ from pathlib import Path
 from msgspec import UNSET, Struct, UnsetType, json
 from msgspec.structs import replace
 
-from standfast.alerting.problem_builder import format_names
 from standfast.cli.admin.change_outcome import (
     follow_change,
     is_wait_requested,
@@ -17,7 +16,6 @@ from standfast.cli.admin.change_outcome import (
     suggest_rollback,
 )
 from standfast.cli.config.plan import VERBOSE, describe_activation, render_plan
-from standfast.cli.config.plan_summary import summarize_plan
 from standfast.cli.progress_line import ProgressLine
 from standfast.cli.services.wait import WAIT_OPTIONS, WaitOutcome
 from standfast.command_line.declaration import JSON, YES, Invocation, Option, UsageError
@@ -41,6 +39,8 @@ from standfast.operations.operation import Context
 from standfast.text import replace_unprintable
 from standfast.wire.control.config_plan import Plan
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+lazy from standfast.alerting.problem_builder import format_names
+lazy from standfast.cli.config.plan_summary import summarize_plan
 
 FILE_OPTION = Option("-f, --file <file>", "Use this file instead of the running cluster", key="conf_file")
 DRY_RUN = Option("-n, --dry-run", "Show the plan and change nothing")

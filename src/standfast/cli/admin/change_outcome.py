@@ -4,18 +4,23 @@ from collections.abc import Collection
 
 from msgspec import Struct
 
-from standfast.cli.services.operation_runner import CommandReporter
-from standfast.cli.services.wait import WaitOutcome, print_wait_outcome, track_services, wait_until_settled
 from standfast.command_line.declaration import Invocation, Option
 from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
 from standfast.linux.command_wrapper import INTERRUPTED
-from standfast.operations.config.rollback import list_services_at_risk, roll_back_change
 from standfast.operations.daemon_client import make_daemon_client
 from standfast.operations.operation import Context
 from standfast.text import replace_unprintable
 from standfast.wire.control.config_plan import Plan
+lazy from standfast.cli.services.operation_runner import CommandReporter
+lazy from standfast.cli.services.wait import (
+    WaitOutcome,
+    print_wait_outcome,
+    track_services,
+    wait_until_settled,
+)
+lazy from standfast.operations.config.rollback import list_services_at_risk, roll_back_change
 
 ROLLBACK_ON_FAILURE = Option(
     "--rollback-on-failure",

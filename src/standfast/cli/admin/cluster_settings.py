@@ -14,12 +14,12 @@ from standfast.cli.admin.arguments import (
 )
 from standfast.cli.admin.change import read_config
 from standfast.cli.admin.effective_values import EFFECTIVE, compute_cluster_settings
-from standfast.cli.admin.resources import normalize_settings
 from standfast.command_line.declaration import Argument, Command, Invocation
 from standfast.conf.edit import cluster_settings, link_edits
 from standfast.conf.redact import redact_document
 from standfast.operations.daemon_client import ANSWER_S_MAX, make_daemon_client
 from standfast.wire.control.monitoring import GetMonitoring, Link, Monitoring
+lazy from standfast.cli.admin.resources import normalize_settings
 
 _SET_HELP = f"""\
 A key is SECTION.NAME, with one of these sections of cluster.conf(5): {", ".join(cluster_settings.SECTIONS)}. \

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Mapping
 
-from standfast.cli.config.installed_agents import query_agent_metadata
 from standfast.command_line.declaration import Option
 from standfast.conf.corosync.quorum import compute_expected_votes
 from standfast.conf.corosync.timers import compute_effective_token_ms, compute_stall_tolerance_ms, tune_timers
@@ -12,11 +11,12 @@ from standfast.conf.policy_model import OnFail
 from standfast.conf.syntax.document import Document
 from standfast.resources.agent_call import AgentOperation, find_action, get_action_timeout_s
 from standfast.resources.builtin import BUILTIN_AGENTS
-from standfast.resources.checks import choose_round_ms
 from standfast.resources.endpoint import ENDPOINT, parse_endpoint
-from standfast.resources.order import start_order
-from standfast.resources.resource import ResourceNode
-from standfast.resources.tree import build_trees
+lazy from standfast.cli.config.installed_agents import query_agent_metadata
+lazy from standfast.resources.checks import choose_round_ms
+lazy from standfast.resources.order import start_order
+lazy from standfast.resources.resource import ResourceNode
+lazy from standfast.resources.tree import build_trees
 
 EFFECTIVE = Option("--effective", "Include the defaults in force, as on a terminal")
 

@@ -8,6 +8,9 @@ from contextlib import suppress
 from xml.parsers import expat
 
 from standfast.command_line.declaration import Argument, Command, Invocation
+lazy from standfast.errors import StandfastError
+lazy from standfast.operations.config.archive import open_archive
+lazy from standfast.wire.control.config import LOCAL_FILE
 
 CLUSTER_CONF = "{prefix}/etc/cluster/cluster.conf"  # as in wire/paths.py, which loads all of msgspec
 BYTES_MAX = 16 * 1024 * 1024
@@ -43,10 +46,6 @@ def main(args: Invocation) -> int:
 
 def _fetch_from_daemon(args: Invocation) -> bytes:
     """Return the cluster.conf that the daemon serves to members of the operator groups; b"" for other users."""
-    from standfast.errors import StandfastError
-    from standfast.operations.config.archive import open_archive
-    from standfast.wire.control.config import LOCAL_FILE
-
     try:
         return open_archive(args.environ, timeout_s=ANSWER_S_MAX).read(LOCAL_FILE).data
     except OSError, StandfastError:

@@ -10,12 +10,9 @@ from time import localtime, strftime, time
 from msgspec import Struct, json
 
 from standfast.cli.config.plan import StopError
-from standfast.cli.times import TimeError, format_local_time, parse_past_time
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.conf.checks.findings import render_finding
-from standfast.conf.edit.change_text import describe_changes
 from standfast.conf.edit.diff import diff_configurations
-from standfast.conf.example import EXAMPLE
 from standfast.conf.nodes import read_config_version
 from standfast.conf.redact import redact_document
 from standfast.conf.syntax.document import BLANKS, Document
@@ -28,8 +25,13 @@ from standfast.text import replace_unprintable
 from standfast.this_machine.conf_file import DamagedVersionError
 from standfast.wire.control.config import LOCAL_FILE
 from standfast.wire.control.protocol import GetStatus
-from standfast.wire.ledger import DAY_MS
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+lazy from standfast.cli.times import TimeError, format_local_time, parse_past_time
+lazy from standfast.conf.edit.change_text import describe_changes
+lazy from standfast.conf.example import EXAMPLE
+lazy from standfast.ledger.report import list_config_changes
+lazy from standfast.operations.ledger_files import read_ledger
+lazy from standfast.wire.ledger import DAY_MS
 
 PROGRAM = "standfast config"
 ANSWER_S_MAX = 10.0
@@ -181,9 +183,6 @@ def _print_history(args: Invocation, archive: ConfigArchive, _: DaemonRequestSen
 
 def _read_authors(args: Invocation, versions: Sequence[StoredVersionInfo]) -> dict[int, str]:
     """Return who requested each version, as far as the event log of the days on which they were stored tells."""
-    from standfast.ledger.report import list_config_changes
-    from standfast.operations.ledger_files import read_ledger
-
     prefix, authors = args.environ.get(PREFIX_VARIABLE, ""), dict[int, str]()
     for day in sorted({version.since_s * 1000 // DAY_MS for version in versions}):
         lines, _ = read_ledger(prefix, day * DAY_MS, (day + 1) * DAY_MS - 1)

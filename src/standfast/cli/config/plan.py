@@ -8,7 +8,6 @@ from typing import TextIO
 from msgspec import json
 from msgspec.structs import replace
 
-from standfast.cli.config.plan_summary import summarize_plan
 from standfast.command_line.declaration import Argument, Invocation, Option
 from standfast.command_line.predicted_losses import (
     accept_losses,
@@ -16,7 +15,6 @@ from standfast.command_line.predicted_losses import (
     require_force,
 )
 from standfast.conf.checks.machine import FactCollector
-from standfast.conf.edit.change_text import describe_changes
 from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.instances import is_primary
 from standfast.conf.model import Cluster
@@ -25,7 +23,6 @@ from standfast.conf.syntax.parse import BYTES_MAX, parse
 from standfast.errors import StandfastError
 from standfast.linux.waiting import poll
 from standfast.operations.config.active import read_running_conf
-from standfast.operations.config.approval import is_plan_covered
 from standfast.operations.config.documents import CONF_NAME
 from standfast.operations.config.submission import (
     Rejected,
@@ -40,6 +37,10 @@ from standfast.wire.control.config import GetPlan
 from standfast.wire.control.config_plan import Plan, ServicePlan
 from standfast.wire.control.protocol import GetStatus
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+lazy from standfast.cli.config.plan_summary import summarize_plan
+lazy from standfast.conf.edit.change_text import describe_changes
+lazy from standfast.conf.load import load
+lazy from standfast.operations.config.approval import is_plan_covered
 
 
 class StopError(Exception):
@@ -220,8 +221,6 @@ def _describe_downtime(each: ServicePlan) -> str:
 
 def read_valid_conf(file: str, see: FactCollector, err: TextIO) -> tuple[str, Cluster]:
     """Return the text and model of a valid file, and print any validation warnings."""
-    from standfast.conf.load import load
-
     try:
         data = read_file(file, BYTES_MAX)
     except OSError as failure:

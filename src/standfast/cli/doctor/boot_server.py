@@ -1,6 +1,7 @@
 """Checks that a diskless node's boot server has the active cluster.conf and could boot the node again."""
 
 from collections.abc import Iterator
+lazy from urllib.request import urlopen
 
 from msgspec import Struct
 
@@ -21,8 +22,6 @@ class BootServerStatus(Struct, frozen=True, kw_only=True):
 
 def fetch_boot_server_status(command_line: str) -> BootServerStatus | None:
     """Ask the boot server that the kernel's command line names; None where this machine has none."""
-    from urllib.request import urlopen
-
     words = (word.partition("=") for word in command_line.split())
     url = next((value for key, _, value in words if key == "standfast.boot"), "")
     if not url.startswith("http://"):

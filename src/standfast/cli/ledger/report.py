@@ -56,6 +56,7 @@ from standfast.wire.control.protocol import Status
 from standfast.wire.control.status_rows import list_all_rows
 from standfast.wire.ledger import Gap, LedgerLine
 from standfast.wire.legacy.warnings import decode_worry_subjects
+lazy from standfast.cli.ledger.report_html import render_html
 
 PROGRAM = "standfast report"
 ENTRIES_MAX = 30  # of the other events and of the requests; a filter lists all requests
@@ -194,8 +195,6 @@ class ReportDocument(Struct, frozen=True, kw_only=True):
 
     def as_html(self) -> str:
         """Render the report as an HTML page."""
-        from standfast.cli.ledger.report_html import render_html
-
         return render_html(
             self.page,
             self.lines,

@@ -59,6 +59,7 @@ from standfast.wire.control import protocol as control
 from standfast.wire.control.why_not_elsewhere import AlternativeNode, AlternativeNodes, GetAlternativeNodes
 from standfast.wire.health import Problem, Severity
 from standfast.wire.ledger import LedgerLine
+lazy from standfast.cli.ledger import why_fenced
 
 LINES_MAX = 2000  # as many as the daemon remembers
 NODE_EVENTS = ("member.", "fence.", "node.", "daemon.")
@@ -149,8 +150,6 @@ def main(args: Invocation, ask: DaemonRequestSender | None = None, here: QueryCo
             service = qualify_service_name(args.service)
             known = load_service_facts(ask, here, service, args.at)
             if args.node is None and (fenced := _find_node_instead_of_service(known, args.service)):
-                from standfast.cli.ledger import why_fenced
-
                 args.values["node"] = fenced
                 return why_fenced.main(args, ask, here)
             instances = resolve_instances(known, service, may_be_node=args.node is None)

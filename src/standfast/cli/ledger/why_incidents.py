@@ -18,6 +18,11 @@ from standfast.text import join_printable_lines
 from standfast.wire.control.protocol import ServiceStatus
 from standfast.wire.control.why_not_elsewhere import AlternativeNode
 from standfast.wire.ledger import DAY_MS
+lazy from standfast.conf.redact import redact_document
+lazy from standfast.conf.syntax.parse import parse
+lazy from standfast.conf.syntax.service_elements import iter_services_with_clones, service_name
+lazy from standfast.conf.syntax.write import render_xml_node
+lazy from standfast.operations.config.archive import open_archive
 
 VERBOSE = Option("--verbose", "Show every step and reason, as in piped output")
 WIDTH_MAX = 120
@@ -82,12 +87,6 @@ def get_logged_state_if_current(
 
 def read_last_definition(environ: Mapping[str, str], deletion: DeletedServiceError) -> str:
     """Return the definition of a deleted service with its secrets masked, or "" if that version cannot be read."""
-    from standfast.conf.redact import redact_document
-    from standfast.conf.syntax.parse import parse
-    from standfast.conf.syntax.service_elements import iter_services_with_clones, service_name
-    from standfast.conf.syntax.write import render_xml_node
-    from standfast.operations.config.archive import open_archive
-
     if not deletion.version:
         return ""
     try:

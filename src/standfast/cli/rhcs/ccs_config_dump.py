@@ -18,6 +18,7 @@ from standfast.operations.config.active import read_running_conf
 from standfast.operations.daemon_client import Ask, make_daemon_client
 from standfast.this_machine.conf_file import read_file
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+lazy from standfast.cli.version import render_version
 
 PROGRAM = "ccs_config_dump"
 FAILURE = 255
@@ -35,8 +36,6 @@ def main(argv: Sequence[str], ask: Ask, out: TextIO, err: TextIO, environ: Mappi
         out.write(render_usage(PROGRAM))
         return 0
     if "-V" in names:
-        from standfast.cli.version import render_version
-
         out.write(render_version(PROGRAM))
         return 0
     with_secrets = "--show-secrets" in names

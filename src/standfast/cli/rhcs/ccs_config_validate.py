@@ -9,6 +9,8 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import TextIO
 
+lazy from msgspec import json
+
 from standfast.cli.options import Option, OptionError, read_options, render_usage
 from standfast.conf.checks.findings import Level, render_finding
 from standfast.conf.load import LoadedConfig
@@ -20,6 +22,8 @@ from standfast.operations.daemon_client import Ask, make_daemon_client
 from standfast.this_machine.conf_file import read_file
 from standfast.this_machine.facts import collect_machine_facts, load_with_machine_facts
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+lazy from standfast.cli.config.check import build_finding_rows
+lazy from standfast.cli.version import render_version
 
 PROGRAM = "ccs_config_validate"
 INVALID = 3
@@ -40,8 +44,6 @@ def main(argv: Sequence[str], ask: Ask, out: TextIO, err: TextIO, environ: Mappi
             out.write(render_usage(PROGRAM))
             return 0
         if "-V" in given:
-            from standfast.cli.version import render_version
-
             out.write(render_version(PROGRAM))
             return 0
         _check_options(options, rest)
@@ -92,10 +94,6 @@ def _validate_and_print(
             )
         )
     if "--json" in given:
-        from msgspec import json
-
-        from standfast.cli.config.check import build_finding_rows
-
         out.write(json.encode(build_finding_rows(loaded)).decode() + "\n")
     elif status or "-q" not in given:
         verdict = "Configuration fails to validate" if status else "Configuration validates"

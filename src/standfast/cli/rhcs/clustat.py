@@ -1,12 +1,12 @@
 """clustat: shows members and services as a table, in long form, as XML or as JSON, once or periodically."""
 
 import os
-import signal
 import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import TextIO, cast
+lazy import signal
 
 from msgspec import Struct, json
 from msgspec.structs import replace
@@ -20,13 +20,6 @@ from standfast.cli.rhcs.clustat_text import (
     render_services,
     render_status_header,
 )
-from standfast.cli.rhcs.clustat_xml import (
-    Ages,
-    render_cluster,
-    render_document,
-    render_groups,
-    render_nodes,
-)
 from standfast.cli.service_state import get_service_exit_status, qualify_service_name
 from standfast.decoding import UnreadableError
 from standfast.errors import StandfastError, UnreachableError
@@ -38,7 +31,6 @@ from standfast.linux.control_client import (
     parse_status,
     stream_answer_lines,
 )
-from standfast.release import release
 from standfast.text import replace_unprintable
 from standfast.wire.control.protocol import (
     LINE_BYTES_MAX,
@@ -50,6 +42,14 @@ from standfast.wire.control.protocol import (
 )
 from standfast.wire.control.status_rows import get_actual_state, list_all_rows, sort_by_service
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
+lazy from standfast.cli.rhcs.clustat_xml import (
+    Ages,
+    render_cluster,
+    render_document,
+    render_groups,
+    render_nodes,
+)
+lazy from standfast.release import release
 
 PROGRAM = "clustat"
 COLUMNS = 80  # where standard output is no terminal

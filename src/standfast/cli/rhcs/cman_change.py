@@ -26,6 +26,10 @@ from standfast.wire.control.protocol import (
     Progress,
     SetNodeVotes,
 )
+lazy from standfast.conf.load import load
+lazy from standfast.conf.syntax.parse import BYTES_MAX
+lazy from standfast.operations.config.submission import Undetermined, submit_config
+lazy from standfast.this_machine.conf_file import read_file
 
 AFTER_LEAVE = "--after-leave"  # option of standfast node stop: stop only corosync
 POLL_S = 0.1  # polling interval while the daemon exits
@@ -109,7 +113,6 @@ def show_or_update_config_version(
 
 def _submit_config(daemon: DaemonClient, text: str, limit_s: float | None, out: TextIO, err: TextIO) -> None:
     """Activate a configuration and print the daemon's progress. Raises StopError, StandfastError."""
-    from standfast.operations.config.submission import Undetermined, submit_config
 
     def ask(call: Call) -> Answer:
         return daemon.send_request(
@@ -134,10 +137,6 @@ def _submit_config(daemon: DaemonClient, text: str, limit_s: float | None, out: 
 
 def read_validated_conf(options: Options, conf: str, err: TextIO, refusal: str) -> tuple[str, int]:
     """Validate the file as -D specifies and return its text and version. Raises StopError with `refusal`."""
-    from standfast.conf.load import load
-    from standfast.conf.syntax.parse import BYTES_MAX
-    from standfast.this_machine.conf_file import read_file
-
     try:
         data = read_file(conf, BYTES_MAX)
     except OSError as error:

@@ -5,6 +5,7 @@ from typing import TextIO
 from standfast.cli.rhcs.cman_change import read_validated_conf
 from standfast.cli.rhcs.cman_daemon_call import PROGRAM, TIMED_OUT, DaemonClient, StopError
 from standfast.cli.rhcs.cman_options import Options
+lazy from standfast.conf.load import load
 
 UNSUPPORTED_OPTIONS = {
     "v": "votes come from cluster.conf; use 'cman_tool votes'",
@@ -78,8 +79,6 @@ def _is_daemon_running(daemon: DaemonClient) -> bool:
 
 
 def _validate_conf_for_join(options: Options, conf: str, name: str | None, err: TextIO) -> None:
-    from standfast.conf.load import load
-
     text, _ = read_validated_conf(options, conf, err, "Not joining, configuration is not valid")
     cluster = load(conf, text.encode()).cluster
     assert cluster is not None

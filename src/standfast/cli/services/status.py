@@ -6,15 +6,13 @@ from contextlib import suppress
 from functools import cache, partial
 from io import StringIO
 from itertools import pairwise
-from shlex import quote
 from typing import TextIO
+lazy from shlex import quote
 
 from standfast.alerting.service_summary import summarize_services
 from standfast.cli.rhcs import clustat
 from standfast.cli.service_state import qualify_service_name
 from standfast.cli.services.status_verdict import SummaryStyle, render_health
-from standfast.cli.services.status_watch import has_escape_sequences, watch_status
-from standfast.cli.times import format_local_time
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError, load_command
 from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.control_client import START_NODE_REMEDY, parse_status
@@ -32,6 +30,15 @@ from standfast.wire.control.status_rows import (
 from standfast.wire.node_maintenance import index_maintained_services, list_nodes_in_maintenance
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.storage_overview import list_storage_states
+lazy from standfast.alerting import replica_problems
+lazy from standfast.alerting.status_problems import assess_status
+lazy from standfast.cli.services.status_problem import render_problem
+lazy from standfast.cli.services.status_summary import render_summary
+lazy from standfast.cli.services.status_watch import has_escape_sequences, watch_status
+lazy from standfast.cli.times import format_local_time
+lazy from standfast.command_line.help import render_help
+lazy from standfast.command_line.suggestions import describe_unknown_option
+lazy from standfast.operations.status_incidents import IncidentReader
 
 PROGRAM = "standfast status"
 
@@ -59,8 +66,6 @@ _TRANSITIONAL_STATES = frozenset({"starting", "stopping", "recoverable", "recove
 def _run_status(args: Invocation) -> int:
     screen = clustat.make_display_environment(args.out)
     if args.argv and args.argv[0] in ("-h", "--help"):
-        from standfast.command_line.help import render_help
-
         args.out.write(render_help(args.command))
         return 0
     _refuse_unknown_options(args)
@@ -102,8 +107,6 @@ def _refuse_unknown_options(args: Invocation) -> None:
         flag = word.partition("=")[0]
         is_known = flag in _OWN_OPTIONS or any(f"--{name}".startswith(flag) for name in clustat.LONG_OPTIONS)
         if flag.startswith("--") and not is_known and before not in ("-i", "-m", "-s"):
-            from standfast.command_line.suggestions import describe_unknown_option
-
             raise UsageError(describe_unknown_option(args.command, PROGRAM, flag))
 
 
@@ -122,8 +125,6 @@ def _fetch_raw_status(local: bool) -> bytes:
 
 
 def _make_incident_reader(prefix: str) -> Callable[[Status], Status]:
-    from standfast.operations.status_incidents import IncidentReader
-
     return IncidentReader(prefix).add_details
 
 
@@ -137,8 +138,6 @@ def _show_summary(
     get_reader: Callable[[], Callable[[Status], Status]],
 ) -> int:
     """Print the layout for a terminal. If the daemon hangs, print the last status that it saved."""
-    from standfast.cli.services.status_summary import render_summary
-
     style = SummaryStyle(
         columns=screen.columns(),
         has_colour=has_escape_sequences(args) and not args.environ.get("NO_COLOR"),
@@ -186,8 +185,6 @@ def main(
     if status == 0:
         answer = parse_status(lines[-1])
         if answer.problems is None:  # an earlier release
-            from standfast.alerting.status_problems import assess_status
-
             answer = assess_status(answer)
         details = (
             render_clones_and_attributes(answer)
@@ -205,8 +202,6 @@ def _render_verdict(status: Status) -> str:
     style = SummaryStyle(columns=sys.maxsize, shows_all=True)
     lines = render_health(status, summarize_services(status), style)
     if status.problems:
-        from standfast.cli.services.status_problem import render_problem
-
         for problem in status.problems:
             lines += render_problem(problem, status, style)
     return "\n".join(lines) + "\n"
@@ -288,8 +283,6 @@ def _list_replica_notes(status: Status) -> tuple[list[str], list[str]]:
     """Return the notes about restores, upgrades and paused changes, and the clones that such an operation has disabled."""
     if not status.replicas:
         return [], []
-    from standfast.alerting import replica_problems
-
     shown = {row.name for row in list_all_rows(status)}
     problems = list(replica_problems.find_paused_changes(status.services or ()))
     for replica in (replicas for replicas in status.replicas if replicas.service in shown):

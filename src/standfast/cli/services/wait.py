@@ -7,20 +7,12 @@ from time import monotonic
 from msgspec import Struct, json
 from msgspec.structs import replace
 
-from standfast.alerting.conditions import is_caused_by, is_on_probation, is_started
-from standfast.alerting.problem_builder import format_names
-from standfast.alerting.service_problems import needs_attention
-from standfast.alerting.status_problems import assess_status
-from standfast.alerting.verdict import list_outages
 from standfast.cli.progress_line import ProgressLine
-from standfast.cli.service_state import qualify_service_name
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
 from standfast.errors import UnreachableError
 from standfast.linux.waiting import pause
 from standfast.messages.instance_names import label_instance_on_node
 from standfast.operations.daemon_client import DaemonRequestSender, extract_status, make_daemon_client
-from standfast.operations.services.selection import SETTLED, require_services, select_services
-from standfast.operations.services.standby import ANSWER_S_MAX, PAUSE_S
 from standfast.quantities import parse_whole_seconds
 from standfast.text import replace_unprintable
 from standfast.wire.control.maintenance import MAINTENANCE_NOTE
@@ -29,6 +21,14 @@ from standfast.wire.control.status_rows import get_actual_state
 from standfast.wire.endpoints import EndpointCondition
 from standfast.wire.health import CauseKind, Problem, ProblemKind, Remedy, ServiceCondition
 from standfast.wire.storage import Condition, StorageKind
+lazy from standfast.alerting.conditions import is_caused_by, is_on_probation, is_started
+lazy from standfast.alerting.problem_builder import format_names
+lazy from standfast.alerting.service_problems import needs_attention
+lazy from standfast.alerting.status_problems import assess_status
+lazy from standfast.alerting.verdict import list_outages
+lazy from standfast.cli.service_state import qualify_service_name
+lazy from standfast.operations.services.selection import SETTLED, require_services, select_services
+lazy from standfast.operations.services.standby import ANSWER_S_MAX, PAUSE_S
 
 DEFAULT_TIMEOUT_S = 300
 QUIET_S = (

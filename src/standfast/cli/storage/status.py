@@ -20,6 +20,11 @@ from standfast.wire.storage_overview import (
     group_storage_items,
     list_disk_mismatches,
 )
+lazy from standfast.conf.load import load
+lazy from standfast.conf.syntax.parse import BYTES_MAX
+lazy from standfast.this_machine.conf_file import read_file
+lazy from standfast.this_machine.lockspaces import LockspaceCollector
+lazy from standfast.this_machine.node_settings import find_node_name
 
 ANSWER_S_MAX = 10.0
 
@@ -73,13 +78,6 @@ def render_overview(overview: StorageOverview) -> str:
 
 
 def _inspect_local_kernel(environ: Mapping[str, str]) -> StorageOverview:
-    # Imported here, because only this rare case needs the configuration parser.
-    from standfast.conf.load import load
-    from standfast.conf.syntax.parse import BYTES_MAX
-    from standfast.this_machine.conf_file import read_file
-    from standfast.this_machine.lockspaces import LockspaceCollector
-    from standfast.this_machine.node_settings import find_node_name
-
     path = paths_under(environ.get(PREFIX_VARIABLE, "")).cluster_conf
     with suppress(OSError):
         if (cluster := load(path, read_file(path, BYTES_MAX), None).cluster) is not None:

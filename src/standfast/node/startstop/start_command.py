@@ -12,6 +12,7 @@ from standfast.node.startstop.preparation import CorosyncPreparation
 from standfast.node.startstop.steps import StepRunner, run_steps
 from standfast.quantities import parse_timeout_s
 from standfast.wire.paths import PREFIX_VARIABLE
+lazy from standfast.node.startstop.start import NodeStartSequence
 
 PROGRAM = "standfast node start"
 INTERRUPTED = (
@@ -59,8 +60,6 @@ def main(args: Invocation) -> int:
         return CorosyncPreparation(args.name, args.environ, paths, steps).prepare_at_boot(args.engine)
 
     def start(steps: StepRunner) -> str:
-        from standfast.node.startstop.start import NodeStartSequence  # half of this program's imports
-
         steps.reporter.report_title("Starting cluster")
         node_start = NodeStartSequence(args.command_name, args, paths, steps)
         result = node_start.run()
