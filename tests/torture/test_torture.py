@@ -74,6 +74,15 @@ def test_primary_stays_available_with_an_impaired_node(seed: int, fault: str) ->
     assert " 1 impairments" in run_torture(*modes, f"--seed={seed}", f"--only={fault}")
 
 
+# With seed 0, the BMCs need 6.8 and 5.6 s, and the cable loses 60%.
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("fencing", "scenario"), [("services", "split"), ("watchdogs", "lossy-cable"), ("watchdogs", "shutdown")]
+)
+def test_single_fault_of_an_ordinary_site_costs_at_most_one_node(fencing: str, scenario: str) -> None:
+    assert f"{scenario}: 1" in run_torture("--site", f"--{fencing}", "--seed=0", f"--only={scenario}")
+
+
 @pytest.mark.long
 def test_node_whose_stops_fail_is_reset_and_a_reset_without_a_cause_is_detected() -> None:
     need_corosync()
