@@ -1,7 +1,7 @@
 """Compare Standfast with Pacemaker, and for a virtual IP with keepalived, on the same machines with default timers.
 
 Requires root. Downloads Debian's packages and installs them only on the lab machines.
-`STANDFAST_BENCH_PARTS=crash2,crash3,stall2,stall3,three,rest,planning,constraints,keepalived,nodevice,addresses`
+`STANDFAST_BENCH_PARTS=crash2,crash3,hang2,stall2,stall3,three,rest,planning,constraints,keepalived,nodevice,addresses`
 selects parts.
 """
 
@@ -14,6 +14,7 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from statistics import median
 
@@ -36,6 +37,8 @@ from standfast.lab.prober_control import ProberSession
 RUNS = 5  # of what is quick
 KILLS = 3  # of the web server
 CRASHES = 5  # of a node
+HANGS = 3  # of each node
+HEAD_START_S = 10  # keeps one of two nodes alive with a device that takes 8 s
 SLOW_DEVICE_S = 0.3
 FIRST_STALL_S = {2: 4.3, 3: 5.5}  # by number of nodes
 IDLE = 50  # services while nothing happens
@@ -115,6 +118,25 @@ def _measure_crashes_s(manager: Software, site: Site) -> float:
         site.lab.power_on(victim)
         start(manager, site, victim)
     return median(times_s)
+
+
+def hangs(manager: Manager, site: Site) -> Figures:
+    """Each of two nodes hangs in turn while it has the service, and one of them has a head start in a fence race."""
+    start(manager, site, *site.names)
+    manager.delay_fencing(site, HEAD_START_S)
+    settle(manager, site)
+    times_s: dict[str, list[float]] = {name: [] for name in site.names}
+    for number in range(HANGS * len(site.names)):
+        with ProberSession(site.lab, every_ms=10) as probing:
+            victim = owner(probing)
+            time.sleep(2 + number / HANGS)  # an idle cluster, at different points of the token's rotation
+            times_s[victim].append(away_s(probing, partial(site.lab.freeze, victim)))
+        _print_progress(f"{manager.name}: {victim} has hung: {times_s[victim][-1]:.2f} s")
+        site.lab.power_on(victim)
+        start(manager, site, victim)
+    for name, measured_s in times_s.items():
+        yield f"2 nodes: from a hang of {name} to the first response, s", median(measured_s)
+    yield "the longer of the two, s", max(map(median, times_s.values()))
 
 
 def stalls(manager: Manager, site: Site) -> Figures:
@@ -321,6 +343,7 @@ def measure_cpu_s(site: Site, command: Command) -> tuple[float, str]:
 PARTS = {
     "crash2": (crashes, 2),
     "crash3": (crashes, 3),
+    "hang2": (hangs, 2),
     "stall2": (stalls, 2),
     "stall3": (stalls, 3),
     "three": (three_nodes, 3),

@@ -105,6 +105,9 @@ class Manager(Software, Protocol):
     def enable_power_probe(self, site: Site) -> bool:
         """Turn the power probe on, and return False if it has none."""
 
+    def delay_fencing(self, site: Site, seconds: int) -> None:
+        """Give one of two nodes this head start in a fence race, unless it has one by default."""
+
     def is_own(self, command_line: str) -> bool:
         """Whether a process is one of its daemons."""
 

@@ -39,6 +39,9 @@ class Standfast:
         must(site.first, ("standfast", "fence", "check"))
         return True
 
+    def delay_fencing(self, site: Site, seconds: int) -> None:
+        """The node that runs the service has a head start by default."""
+
     def is_own(self, command_line: str) -> bool:
         """The daemon, and the server of its agents."""
         return "standfast.node.daemon" in command_line or "fork_server" in command_line

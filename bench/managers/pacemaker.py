@@ -102,6 +102,12 @@ class Pacemaker:
         """It has none."""
         return False
 
+    def delay_fencing(self, site: Site, seconds: int) -> None:
+        """The fencing of the first node waits. Source: pacemaker-fenced(7), `pcmk_delay_base`."""
+        first, second = site.names
+        setting = ("--set-parameter=pcmk_delay_base", f"--parameter-value={first}:{seconds}s;{second}:0s")
+        must(site.first, ("crm_resource", "--resource=power", *setting))
+
     def is_own(self, command_line: str) -> bool:
         """pacemakerd, and the six that it starts."""
         return Path(command_line.split(maxsplit=1)[0]).name.startswith("pacemaker")
