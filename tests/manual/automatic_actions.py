@@ -21,6 +21,7 @@ from standfast.devtools.manual.markdown import fill_regions, format_code_list, f
 from standfast.engine import quorum_flag
 from standfast.engine.corosync.corosync_liveness import BEATS_PER_TOKEN, STUCK_TOKENS
 from standfast.engine.corosync.heartbeats import TURNS_MISSED_MAX
+from standfast.fencing.link_loss import WITHDRAWAL_PERCENT
 from standfast.fencing.power_probe import SILENT_PINGS
 from standfast.linux import watchdog
 from standfast.linux.disk_space import HUNG_S
@@ -171,6 +172,12 @@ def _list_withdrawals() -> Iterator[Row]:
         "A node reaches only some members",
         action,
         f"{WITHDRAWAL_CHECKS} checks, a token timeout apart",
+        "token",
+    )
+    yield (
+        f"A node with a watchdog lease loses {WITHDRAWAL_PERCENT}% of its probes to all others, and stalls the cluster",
+        action,
+        "corosync's detection time at most, from its last lease",
         "token",
     )
     yield (

@@ -70,6 +70,11 @@ class WatcherState(Struct, frozen=True, kw_only=True):
         """The digests of the armed plans."""
         return tuple(known.plan.digest for known in self.plans if known.armed_ms)
 
+    @property
+    def proven_ms(self) -> int | None:
+        """The time of the oldest proof among the plans, or None without a plan."""
+        return min((known.proven_ms for known in self.plans), default=None)
+
     def get_plan_state(self, plan: SelfFencingPlan) -> PlanState | None:
         """Return the state of a plan, or None if the watcher does not know it."""
         return next((state for state in self.plans if state.plan == plan), None)

@@ -62,9 +62,13 @@ def can_start_without(cluster: Cluster, nodes: Collection[NodeId]) -> bool:
     others = [node.votes for node in cluster.nodes if node.nodeid not in nodes]
     if not others or not allows_minority_quorum(cluster):
         return False
-    total, device = sum(node.votes for node in cluster.nodes), cluster.messaging.voting_device
-    device_votes = 0 if device is None else device.votes
-    if device_votes is None:
-        device_votes = total - 1
-    own = total - sum(others)
-    return len(nodes) == 1 or sum(others) >= own or sum(others) + device_votes > own
+    own = sum(node.votes for node in cluster.nodes) - sum(others)
+    return len(nodes) == 1 or sum(others) >= own or sum(others) + count_device_votes(cluster) > own
+
+
+def count_device_votes(cluster: Cluster) -> int:
+    """Return the votes of the quorum server or quorum disk, or 0 without one."""
+    device = cluster.messaging.voting_device
+    if device is None:
+        return 0
+    return sum(node.votes for node in cluster.nodes) - 1 if device.votes is None else device.votes

@@ -98,6 +98,13 @@ def end_corosync_promptly() -> None:
         process.kill(ANSWER_S_MAX)
 
 
+def kill_corosync() -> None:
+    """Kill the local corosync, if it is running. Raises EngineError, OSError."""
+    if (process := find_corosync_process()) is not None:
+        with process:
+            process.kill(ANSWER_S_MAX)
+
+
 def read_corosync_identity(of: RunningCorosync | None = None) -> CorosyncIdentity:
     """Return the cluster name and node id of the local corosync. Raises EngineError if it does not respond.
 

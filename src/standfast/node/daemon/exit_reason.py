@@ -38,6 +38,7 @@ class GaveWay(Struct, frozen=True, tag=True):
 
     reason: str
     problem: str = ""  # `reason` without its remedy, if it has one
+    is_urgent: bool = False  # the other nodes' leases leave no time to ask corosync to exit
 
 
 class Killed(Struct, frozen=True, tag=True):

@@ -18,7 +18,7 @@ from standfast.linux.systemd import find_systemd
 from standfast.node.agents.running_agents import KILL_ALL_S_MAX, kill_services
 from standfast.node.control.call_handler import CallHandler
 from standfast.node.corosync.live_reload import CorosyncReloader
-from standfast.node.corosync.running_corosync import end_corosync_promptly
+from standfast.node.corosync.running_corosync import end_corosync_promptly, kill_corosync
 from standfast.node.daemon import exit_reason as exits
 from standfast.node.daemon.locks.lock_subsystem import LockSubsystem
 from standfast.node.daemon.participant_loop import EventDispatcher
@@ -113,7 +113,8 @@ class ExitSequence:
             case exits.GaveWay(reason=because):
                 self._history.add("node.gives-way", self._nodename, because)
                 # Stop corosync first, because the other nodes are waiting for that.
-                await self._stop_corosync("so that the other nodes can continue", end_corosync_promptly)
+                end = kill_corosync if exit_reason.is_urgent else end_corosync_promptly
+                await self._stop_corosync("so that the other nodes can continue", end)
                 await release_services()
                 await self._engine.close()
             case exits.Told(at_once=False):

@@ -15,6 +15,7 @@ from standfast.linux.files import read_file
 from standfast.linux.waiting import pause
 from standfast.node.corosync import corosync_conf
 from standfast.node.corosync.corosync_process import CONF, get_key_path, resolve_names
+from standfast.node.corosync.lossy_link import wait_until_link_works
 from standfast.node.corosync.packet_size import check_local_packet_limit
 from standfast.node.corosync.partial_split import wait_until_ring_reachable
 from standfast.node.corosync.start_agreement import choose_startup_conf
@@ -92,6 +93,7 @@ class CorosyncPreparation:
                 packets.join()  # fail early if packets cannot leave this machine
                 step.note(text)
 
+            wait_until_link_works(cluster, where, me.nodeid, note)
             answers = wait_until_ring_reachable(cluster, where, me.nodeid, note)
             packets.join()
             text, step.result = choose_startup_conf(cluster, me, text, answers)

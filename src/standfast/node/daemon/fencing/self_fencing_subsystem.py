@@ -41,6 +41,7 @@ from standfast.linux.watchdog import (
     open_watchdog_device,
 )
 from standfast.node.daemon.exit_reason import Refused, Restarting
+from standfast.node.daemon.fencing.lossy_link_guard import LossyLinkGuard
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.startup_inputs import build_helper_environment
 from standfast.node.daemon.watchdog_keeper import WatchdogKeeper
@@ -75,6 +76,7 @@ class SelfFencingSubsystem:
         self._started_ms = 0
         self._keep_until_ms = 0
         self._driver = ""
+        self._link_guard = LossyLinkGuard(runtime, self._compute_lease_age_ms)
         runtime.dispatcher.step_listeners.append(self._handle_event)
 
     @property
@@ -127,6 +129,11 @@ class SelfFencingSubsystem:
         armed = (known.plan for known in self._state.plans if known.armed_ms)
         if (plan := self._plan or next(armed, None)) is not None:
             yield from self._list_items(plan, is_starting=read_boottime_ms() < self._started_ms + ARM_MS_MAX)
+
+    def _compute_lease_age_ms(self) -> int:
+        """Return for how long the watcher has had no new proof. That is 0 if it needs none."""
+        proven_ms = self._state.proven_ms
+        return 0 if proven_ms is None else read_boottime_ms() - max(proven_ms, self._started_ms)
 
     def _adds_sbd_device(self, cluster: Cluster) -> bool:
         active, nodeid = self._runtime.get_participant().session.config, self._me.nodeid
@@ -238,6 +245,7 @@ class SelfFencingSubsystem:
         node, now_ms = self._runtime.get_participant(), read_boottime_ms()
         if needs_lease(state, now_ms) and (request := self._leases.request_lease(node, now_ms)):
             self._runtime.send(request)
+        self._link_guard.check_lease()
         if state.armed_plans != node.own_work.armed_plans:
             self._runtime.dispatcher.dispatch(WatchdogArmed(plans=state.armed_plans))
         if not may_send_keepalive(state, state.checked_ms):

@@ -1,0 +1,84 @@
+"""Which node withdraws because of packet loss, and when."""
+
+from random import Random
+
+import pytest
+
+from standfast.conf.load import load_cluster
+from standfast.conf.model import Cluster
+from standfast.fencing.link_loss import (
+    PROBES_MAX,
+    WITHDRAWAL_PERCENT,
+    WITNESS,
+    ProbeResult,
+    find_overdue_lease_ms,
+    is_link_at_fault,
+)
+
+LOST, REFUSED, ACCEPTED = ProbeResult
+LEASE = 'agent="fence_watchdog" lease="1" lease_margin="auto"'
+SERVER = '<cman quorum_dev_poll="3000"/><quorumd model="net" host="witness" votes="1"/>'
+DISK = '<quorumd model="disk" label="shop" votes="1"/>'
+CLEAN, SILENT = [ACCEPTED] * PROBES_MAX, [LOST] * PROBES_MAX
+LOSSY = [LOST, LOST, ACCEPTED, LOST] * (PROBES_MAX // 4)
+
+
+def make_cluster(count: int, extra: str = "", device: str = LEASE) -> Cluster:
+    fence = '<fence><method name="1"><device name="wd"/></method></fence>'
+    nodes = "".join(
+        f'<clusternode name="n{n}" nodeid="{n}">{fence}</clusternode>' for n in range(1, count + 1)
+    )
+    text = (
+        f'<cluster name="shop" config_version="1"><clusternodes>{nodes}</clusternodes>{extra}'
+        f'<fencedevices><fencedevice name="wd" {device}/></fencedevices></cluster>'
+    )
+    return load_cluster("cluster.conf", text.encode())
+
+
+@pytest.mark.parametrize(
+    ("count", "extra", "me", "probes", "verdict"),
+    [
+        pytest.param(3, "", 3, {1: LOSSY, 2: LOSSY}, True, id="the lossy node"),
+        pytest.param(3, "", 1, {2: CLEAN, 3: LOSSY}, False, id="a healthy node"),
+        pytest.param(3, "", 1, {2: SILENT, 3: LOSSY}, None, id="the peer alone has no quorum"),
+        pytest.param(3, "", 1, {2: [LOST, REFUSED] * 100, 3: LOSSY}, None, id="a peer has no daemon"),
+        pytest.param(3, "", 1, {2: SILENT, 3: SILENT}, None, id="an outage"),
+        pytest.param(3, "", 1, dict.fromkeys((2, 3), SILENT + CLEAN), None, id="an outage that ends"),
+        pytest.param(3, "", 1, dict.fromkeys((2, 3), CLEAN + SILENT), None, id="an outage that begins"),
+        pytest.param(3, "", 3, {1: LOSSY[:20], 2: LOSSY[:20]}, None, id="too few probes"),
+        pytest.param(5, "", 5, {1: SILENT, 2: LOSSY, 3: LOSSY, 4: LOSSY}, True, id="one of five is off"),
+        pytest.param(2, SERVER, 1, {2: LOSSY, WITNESS: LOSSY}, True, id="the witness sees the loss"),
+        pytest.param(2, SERVER, 2, {1: LOSSY, WITNESS: CLEAN}, False, id="the witness sees none"),
+        pytest.param(2, SERVER, 1, {2: SILENT, WITNESS: LOSSY}, None, id="no node could take over"),
+        pytest.param(2, DISK, 1, {2: LOSSY}, None, id="with a disk the lower ID stays"),
+        pytest.param(2, DISK, 2, {1: LOSSY}, True, id="and the higher one withdraws"),
+    ],
+)
+def test_only_a_node_that_the_others_can_spare_blames_its_link(count, extra, me, probes, verdict) -> None:
+    assert is_link_at_fault(make_cluster(count, extra), me, probes, WITHDRAWAL_PERCENT) is verdict
+
+
+@pytest.mark.parametrize(("percent", "least", "most"), [(5, 0, 0), (15, 0, 0), (30, 95, 100), (90, 60, 100)])
+def test_share_of_tests_that_blame_a_link_with_random_loss(percent: int, least: int, most: int) -> None:
+    cluster, rng, answered = make_cluster(3), Random(percent), (1 - percent / 100) ** 2
+
+    def draw() -> list[ProbeResult]:
+        return [ACCEPTED if rng.random() < answered else LOST for _ in range(PROBES_MAX)]
+
+    verdicts = [is_link_at_fault(cluster, 3, {1: draw(), 2: draw()}, WITHDRAWAL_PERCENT) for _ in range(100)]
+    assert least <= verdicts.count(True) <= most
+
+
+@pytest.mark.parametrize(
+    ("cluster", "age_ms"),
+    [
+        (make_cluster(3), 8_030),
+        (make_cluster(2, SERVER), 4_800),
+        (make_cluster(3, device='agent="fence_watchdog" lease="1" lease_margin="2"'), 4_000),
+        (make_cluster(3, device='agent="fence_watchdog"'), None),
+    ],
+)
+def test_link_is_tested_while_the_other_leases_can_still_be_saved(
+    cluster: Cluster, age_ms: int | None
+) -> None:
+    assert find_overdue_lease_ms(cluster, 1) == age_ms

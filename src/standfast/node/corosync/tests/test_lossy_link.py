@@ -1,0 +1,20 @@
+"""The probes of a link, against sockets on the loopback interface."""
+
+import socket
+from contextlib import closing
+
+from standfast.fencing.link_loss import ProbeResult
+from standfast.node.corosync.lossy_link import probe_endpoints
+
+
+def test_probe_tells_a_daemon_from_a_closed_port_and_from_silence() -> None:
+    with (
+        socket.create_server(("127.0.0.1", 0), backlog=100) as serving,
+        socket.create_server(("127.0.0.1", 0), backlog=0) as full,  # drops handshakes once one is queued
+        socket.create_connection(full.getsockname()),
+        socket.socket() as closed,
+    ):
+        closed.bind(("127.0.0.1", 0))
+        endpoints = {1: serving.getsockname(), 2: closed.getsockname(), 3: full.getsockname()}
+        with closing(probe_endpoints(endpoints)) as rounds:
+            assert next(rounds) == {1: ProbeResult.ACCEPTED, 2: ProbeResult.REFUSED, 3: ProbeResult.LOST}
