@@ -1,5 +1,6 @@
-"""Keeps a leaving node in the cluster until its services have started elsewhere, if none could start without it.
+"""Keeps a node that is ready to leave in the cluster while stops or starts on other nodes need its vote.
 
+For the stops, see planned_departures.py. The starts are those of its own services, if none could start without it.
 Every membership change begins an epoch, and nothing starts until a majority has stored that. A node normally leaves as
 soon as it has stopped its services, and they start in the next epoch. If failed disks leave the others without such a
 majority, only the present epoch can start them. Each resource needs that permission, so the starts must have finished.
@@ -9,6 +10,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.impairment import has_failed_disk
 from standfast.cluster.modes import expects_failovers, is_leaving
+from standfast.cluster.planned_departures import list_nodes_needing_votes
 from standfast.cluster.replication.replica import Session
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState, is_epoch_durable
@@ -18,6 +20,7 @@ from standfast.services.state.proposal import Start
 from standfast.services.state.record import ServiceState
 
 LEAVE_DELAY_MS_MAX = 120_000  # a start that hangs or waits must not block a shutdown
+STOP_WAIT_MS_MAX = 900_000  # nor must a stop that never ends; logind delays a shutdown for as long
 
 
 def update_leave_deadline(session: Session, deadline_ms: int | None, local_ms: int) -> int | None:
@@ -30,9 +33,13 @@ def update_leave_deadline(session: Session, deadline_ms: int | None, local_ms: i
         or session.evicted
     ):
         return None
-    if not _has_starts_at_stake(state):
+    if list_nodes_needing_votes(state):
+        delay_ms = STOP_WAIT_MS_MAX
+    elif _has_starts_at_stake(state):
+        delay_ms = LEAVE_DELAY_MS_MAX
+    else:
         return None
-    return local_ms + LEAVE_DELAY_MS_MAX if deadline_ms is None else deadline_ms
+    return local_ms + delay_ms if deadline_ms is None else deadline_ms
 
 
 def _has_starts_at_stake(state: ClusterState) -> bool:

@@ -14,3 +14,4 @@ CLUSTER_TOO_OLD = (
 
 SAFE_DEFAULTS_SINCE = 8  # blocked stops are fenced, hangs are recovered, and second instances are stopped
 METHOD_DRILLS_SINCE = 8  # a drill tests a chosen fence method, and its result is stored
+ORDERLY_QUORUM_END_SINCE = 8  # all services stop before the departure that ends the quorum

@@ -14,6 +14,7 @@ from standfast.cluster.attributes.values import build_placement_attributes
 from standfast.cluster.impairment import find_epoch_obstacle, index_agent_shortages, index_impairments
 from standfast.cluster.maintenance.freeze_requests import list_scheduler_requests
 from standfast.cluster.modes import is_cluster_stopping
+from standfast.cluster.planned_departures import is_quorum_ending
 from standfast.cluster.replicas.availability import index_fallback_copies
 from standfast.cluster.replicas.primary_followers import index_stuck_hosts
 from standfast.cluster.replicas.replica_set import ReplicaSet
@@ -152,13 +153,14 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
             cut.nodeid for cut in state.fence.cuts if cut.drill and is_fence_request_active(cut, now_ms)
         )
     stops = is_cluster_stopping(state)
+    vacates_all = stops or is_quorum_ending(state)
     online, leaving, returning = [], [], bool(victims) and _awaits_restarting_daemon(state)
     for member in state.members:
         if member.status is not MemberStatus.ONLINE:
             returning |= member.has_been_online
         elif member.nodeid not in victims:
             online.append(member.nodeid)
-        if stops or member.leaving or member.nodeid not in context.names:
+        if vacates_all or member.leaving or member.nodeid not in context.names:
             leaving.append(member.nodeid)
     obstacles = index_obstacles(state)
     if unserving := index_unserving_copies(state):

@@ -12,6 +12,7 @@ from standfast.cluster.state import (
     ExpectedRequest,
     KillRequest,
     LeaveRequest,
+    MemberStatus,
     OperatorRequest,
     Outcome,
     OverrideRequest,
@@ -244,8 +245,14 @@ class MembershipHandler:
 
 
 def can_leave_gracefully(node: Participant) -> bool:
-    """Whether this node can leave gracefully, which requires it to be synchronized, quorate and not in maintenance."""
-    if get_maintenance(node.session) is not None:
+    """Whether this node can ask the cluster to let it leave: it is synchronized, quorate and not in maintenance.
+
+    During a membership change, as when several machines shut down together, the request waits for the result.
+    """
+    session, allowed = node.session, compute_permission(node)
+    if get_maintenance(session) is not None or allowed.must_stop:
         return False
-    allowed = compute_permission(node)
-    return allowed.begun and node.session.quorate is True and not allowed.must_stop
+    member = None if session.state is None else session.state.member(session.me.nodeid)
+    if member is not None and member.status is MemberStatus.ONLINE:
+        return True
+    return allowed.begun and session.quorate is True

@@ -6,6 +6,7 @@ Pure.
 from standfast.cluster.fencing.offline_nodes import list_pending_victims
 from standfast.cluster.maintenance.local_mode import list_unstopped_frozen, may_keep_services
 from standfast.cluster.participant import Participant, compute_permission
+from standfast.cluster.planned_departures import list_nodes_needing_votes
 from standfast.cluster.replication.replica import has_epoch_begun
 from standfast.cluster.roles.role_state import is_check_suspended
 from standfast.cluster.state import ClusterState, MemberStatus
@@ -113,6 +114,10 @@ def _describe_membership(state: ClusterState, node: Participant, here: int) -> s
         if plan is not None and plan.digest not in node.own_work.armed_plans:
             return f"waiting for a fence disk or a lease{fencing}"
         return f"probing local services{fencing}"
+    if node.leave_by_ms is not None and (stopping := list_nodes_needing_votes(state)):
+        return (
+            f"leaving the cluster once the services on {', '.join(map(state.name_of, stopping))} have stopped"
+        )
     if member.leaving:
         return f"leaving the cluster, {_format_service_count(here)} still here"
     return f"synced, {_format_service_count(here)} here{fencing}"
