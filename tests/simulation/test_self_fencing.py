@@ -1,5 +1,7 @@
 """fence_disk and watchdog leases in virtual time."""
 
+from collections.abc import Iterator
+
 import pytest
 from msgspec.structs import replace
 
@@ -7,11 +9,12 @@ from standfast.cluster.fencing.fence_lease import LeaseNegotiator
 from standfast.cluster.state import FenceIntentRequest
 from standfast.conf.fencing.self_fencing import compute_full_wait_s, find_plan
 from standfast.devtools.simulation.chronicle import FenceEnded
-from standfast.devtools.simulation.faults.fault import ChangeFenceDisks
+from standfast.devtools.simulation.faults.fault import ChangeFenceDisks, LeaveOrderly
 from standfast.devtools.simulation.faults.fault_effects import inject_fault
 from standfast.devtools.simulation.run import ScenarioFamily, run_seed, simulate_until_settled
 from standfast.devtools.simulation.scenario import Scenario
 from standfast.devtools.simulation.world import World
+from standfast.node.control.status_line import format_status_line
 from standfast.wire.reasons import NO_REASON
 
 
@@ -118,3 +121,45 @@ def test_wait_is_shortened_only_on_the_reports_of_a_majority(
     full_s = compute_full_wait_s(config, 3)
     left_s = full_s - own.compute_credit_s(one, 3, 107_000, 122_000)
     assert left_s == (full_s - 15 if age_s is None else find_plan(config, 3).wait_s - 14 - age_s)
+
+
+def leave(world: World, nodeid: int) -> None:
+    inject_fault(world, LeaveOrderly(nodeid, away_ms=10**9))
+
+
+def list_daemons(world: World) -> list[int]:
+    return [machine.nodeid for machine in world.machines.values() if machine.daemon is not None]
+
+
+@pytest.fixture
+def slow_owner() -> Iterator[World]:
+    """Three nodes with leases. The only service runs on node 1, and needs minutes to stop."""
+    with World(Scenario(seed=1, nodes=3, services=1, fence_disks=())) as world:
+        assert simulate_until_settled(world) == []
+        assert world.machines[1].resources
+        world.machines[1].stop_ms = 100_000
+        yield world
+
+
+def test_spare_vote_leaves_at_once_and_the_last_one_after_the_stop(slow_owner: World) -> None:
+    leave(slow_owner, 3)
+    advance(slow_owner, 3)
+    assert list_daemons(slow_owner) == [1, 2]
+    leave(slow_owner, 2)
+    advance(slow_owner, 90)
+    assert format_status_line(slow_owner.machines[2].daemon.participant) == (
+        "leaving the cluster once the services on node1 have stopped"
+    )
+    advance(slow_owner, 250)
+    owner = slow_owner.machines[1]
+    assert (slow_owner.machines[2].daemon, owner.resources, owner.boots) == (None, {}, 1)
+
+
+def test_stop_that_never_ends_delays_a_departure_for_15_minutes(slow_owner: World) -> None:
+    slow_owner.machines[1].stop_ms = 10**9
+    for nodeid in (1, 2, 3):
+        leave(slow_owner, nodeid)
+    advance(slow_owner, 890)
+    assert len(list_daemons(slow_owner)) > 1
+    advance(slow_owner, 20)
+    assert list_daemons(slow_owner) == [1]

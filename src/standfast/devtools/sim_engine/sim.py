@@ -84,6 +84,7 @@ class SimNetwork:
         self._cuts: dict[topology.Pair, int] = {}  # broken links, likewise
         self._ended: dict[NodeId, DepartureReason] = {}  # daemons that ended, which nobody has noticed yet
         self._dark: set[NodeId] = set()  # machines that went down, likewise
+        self._lossy: set[NodeId] = set()
         self._acts = 0
         self._beside: dict[int, contract.Message] = {}  # by identity
         self._facts: dict[int, list[Callable[[], None]]] = {}  # what will be noticed, by time
@@ -216,6 +217,11 @@ class SimNetwork:
 
         self._schedule_detection(self._draw_shared_delay_ms(MERGE_MS), noticed)
 
+    def set_lossy(self, nodeid: NodeId, *, is_lossy: bool) -> None:
+        """Begin or end heavy loss on a machine's link. Nobody's messages are ordered while its engine takes part."""
+        (self._lossy.add if is_lossy else self._lossy.discard)(nodeid)
+        self._check_links()
+
     def set_disk_votes(self, nodeid: NodeId, hosts: tuple[NodeId, ...], has_votes: bool | None) -> None:
         """Set whether a machine's ring has the quorum disk's votes. None delays its deliveries until that is decided."""
         self._disk_votes[nodeid] = DiskVotes(hosts, has_votes)
@@ -302,6 +308,8 @@ class SimNetwork:
 
     def _order_pending_messages(self, seat: DaemonEndpoint) -> None:
         """Order a daemon's pending messages, unless its group is stalled."""
+        if any(nodeid in self._endpoints or nodeid in self._dark for nodeid in self._lossy):
+            return
         while seat.waiting and seat.group is not None and not seat.group.is_stalled:
             sent = seat.waiting.pop(0)
             if sent is None:

@@ -269,6 +269,8 @@ class ServiceAgents:
         ms = rng.randint(*(AGENT_MS if call.resource in machine.resources else LOOK_MS))
         if rng.randrange(100) < machine.slow:
             ms += rng.randint(0, SLOW_MS)
+        if call.operation is AgentOperation.STOP and call.resource in machine.resources:
+            ms += machine.stop_ms
         is_broken = self.defects.is_failing(machine, call) or (
             call.starts and self.broken_until.get(get_configured_name(call.service), 0) > self._time.now_ms
         )

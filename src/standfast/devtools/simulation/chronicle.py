@@ -57,6 +57,26 @@ class NodeHoldsNothing(Struct, frozen=True):
     nodeid: NodeId
 
 
+class MachineReset(Struct, frozen=True):
+    """A self-fencing node is reset by its watchdog or its watcher."""
+
+    at_ms: int
+    nodeid: NodeId
+
+
+class LinkBecameLossy(Struct, frozen=True):
+    """A machine's link begins to lose many packets."""
+
+    at_ms: int
+    nodeid: NodeId
+
+
+class ShutdownBegan(Struct, frozen=True):
+    """All machines are about to be shut down in order."""
+
+    at_ms: int
+
+
 class NodeCameOnline(Struct, frozen=True):
     """A self-fencing node may run services from now on."""
 
@@ -661,6 +681,9 @@ Step = (
     | PowerOn
     | PowerOff
     | NodeHoldsNothing
+    | MachineReset
+    | LinkBecameLossy
+    | ShutdownBegan
     | MaintenanceChanged
     | ManagementSwitched
     | StoppedByHand

@@ -156,6 +156,7 @@ class Machine:
         self.stop_fails = 0
         self.hangs = 0
         self.slow = 0
+        self.stop_ms = 0  # the extra time that each running resource needs to stop
 
     @property
     def has_true_identity(self) -> bool:

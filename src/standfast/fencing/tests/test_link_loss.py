@@ -18,7 +18,7 @@ from standfast.fencing.link_loss import (
 LOST, REFUSED, ACCEPTED = ProbeResult
 LEASE = 'agent="fence_watchdog" lease="1" lease_margin="auto"'
 SERVER = '<cman quorum_dev_poll="3000"/><quorumd model="net" host="witness" votes="1"/>'
-DISK = '<quorumd model="disk" label="shop" votes="1"/>'
+DISK = '<quorumd enabled="1" label="shop" votes="1"/>'
 CLEAN, SILENT = [ACCEPTED] * PROBES_MAX, [LOST] * PROBES_MAX
 LOSSY = [LOST, LOST, ACCEPTED, LOST] * (PROBES_MAX // 4)
 

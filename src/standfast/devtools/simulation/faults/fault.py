@@ -93,6 +93,17 @@ class CutLink(Struct, frozen=True, tag=True):
     ms: int
 
 
+class LossyLink(Struct, frozen=True, tag=True):
+    """For `ms`, a machine's link loses `percent` of the packets in each direction, and its engine stalls all others.
+
+    Requires watchdog leases, as does `ShutDown`.
+    """
+
+    nodeid: NodeId
+    percent: int
+    ms: int
+
+
 class Unplugged(Struct, frozen=True, tag=True):
     """For `ms`, a machine's link is down, which its kernel detects. Requires `wires`, as do the next two
     faults.
@@ -344,6 +355,18 @@ class LeaveOrderly(Struct, frozen=True, tag=True):
     away_ms: int
 
 
+class ShutDown(Struct, frozen=True, tag=True):
+    """All machines are shut down, each after its own delay, and started again after `off_ms`.
+
+    Meanwhile, each running resource on the `slow` machines needs `stop_ms` to stop.
+    """
+
+    delays_ms: tuple[int, ...]
+    slow: tuple[NodeId, ...]
+    stop_ms: int
+    off_ms: int
+
+
 class ClockJumps(Struct, frozen=True, tag=True):
     """A machine's monotonic clock changes its offset and speed (per mille)."""
 
@@ -531,7 +554,9 @@ MachineFault = (
     | DiskFull
     | Corrupt
 )
-NetworkFault = Cut | CutLink | Unplugged | SwitchesApart | RouterOff | Stranger | WrongName | SecondDaemon
+NetworkFault = (
+    Cut | CutLink | LossyLink | Unplugged | SwitchesApart | RouterOff | Stranger | WrongName | SecondDaemon
+)
 ServiceFault = (
     CrashLoop
     | Defect
@@ -555,6 +580,7 @@ OperatorAction = (
     | EditService
     | Drain
     | LeaveOrderly
+    | ShutDown
     | BanService
     | ChangeFenceDisks
     | Maintain

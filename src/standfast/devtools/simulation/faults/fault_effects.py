@@ -25,6 +25,7 @@ from standfast.devtools.simulation.faults.fault import Aimed, Blow, Fault
 from standfast.devtools.simulation.full_stop import start_cluster, stop_cluster
 from standfast.devtools.simulation.machine import Machine
 from standfast.devtools.simulation.maintenance import abandon_requests, move_by_hand, switch_maintenance
+from standfast.devtools.simulation.shutdown import shut_down_machines
 from standfast.devtools.simulation.world import World
 from standfast.engine.contract import EngineEvent
 from standfast.errors import RefusedError
@@ -182,6 +183,9 @@ def _inject_network_fault(world: World, fault: faults.NetworkFault) -> None:
             world.cut_links([(a, b) for a in fault.side for b in others], fault.ms)
         case faults.CutLink():
             world.cut_links([(fault.a, fault.b)], fault.ms)
+        case faults.LossyLink():
+            assert world.self_fencing is not None
+            world.self_fencing.impair_link(machines[fault.nodeid], fault)
         case faults.Unplugged():
             world.clients.unplug(fault.nodeid, fault.ms)
             world.cut_links([(fault.nodeid, other) for other in world.all_node_ids()], fault.ms)
@@ -277,6 +281,8 @@ def _perform_operator_action(world: World, fault: faults.OperatorAction) -> None
             | faults.LeaveOrderly()
         ):
             _send_operator_request(world, fault)
+        case faults.ShutDown():
+            shut_down_machines(world, fault)
         case faults.Maintain():
             switch_maintenance(world, machines[fault.nodeid], is_on=fault.is_on)
         case faults.StopCluster():
@@ -301,7 +307,7 @@ def _record_conditions(world: World, fault: Fault) -> None:
             ms = fault.ms
         case faults.HangPrimaryDisk():
             ms = fault.ms
-        case faults.AgentsDiffer() | faults.DiskFull():
+        case faults.AgentsDiffer() | faults.DiskFull() | faults.LossyLink():
             nodes, ms = (fault.nodeid,), fault.ms
         case (
             faults.FenceDisksFail()

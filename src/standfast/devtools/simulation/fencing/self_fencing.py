@@ -8,7 +8,12 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from standfast.cluster.entry import encode
-from standfast.cluster.fencing.fence_lease import LeaseNegotiator, can_avoid_reset, explain_unsafe_wait
+from standfast.cluster.fencing.fence_lease import (
+    LeaseNegotiator,
+    can_avoid_reset,
+    explain_unsafe_wait,
+    must_stay_armed,
+)
 from standfast.cluster.participant_events import EntryDelivered, Event, FenceAttemptEnded, WatchdogArmed
 from standfast.cluster.state import MemberStatus
 from standfast.conf.fencing.self_fencing import (
@@ -18,14 +23,16 @@ from standfast.conf.fencing.self_fencing import (
     find_plan,
 )
 from standfast.conf.model import Cluster
+from standfast.devtools.sim_engine.sim import SimNetwork
 from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.config.configs import FENCE_DISKS
-from standfast.devtools.simulation.faults.fault import FenceDisksFail
+from standfast.devtools.simulation.faults.fault import FenceDisksFail, LossyLink
 from standfast.devtools.simulation.machine import Daemon, Machine
 from standfast.devtools.simulation.scenario import Scenario
 from standfast.devtools.simulation.shared_disk import SharedDisk
 from standfast.devtools.simulation.timeline import Timeline, derive_rng
 from standfast.fencing import keepalive_rule as rule
+from standfast.fencing import link_loss
 from standfast.fencing.domain import AttemptId
 from standfast.ids import Incarnation, NodeId
 from standfast.node.control.status_line import needs_watchdog
@@ -42,6 +49,8 @@ class Environment(Protocol):
 
     scenario: Scenario
     time: Timeline
+    network: SimNetwork
+    machines: dict[NodeId, Machine]
     chronicle: list[steps.Step]
     counts: Counter[str]
 
@@ -90,6 +99,7 @@ class SimulatedSelfFencing:
         self._leases: defaultdict[Incarnation, LeaseNegotiator] = defaultdict(LeaseNegotiator)
         self._runs: dict[tuple[NodeId, AttemptId], object] = {}  # a cancelled attempt may be run again
         self._online: set[Incarnation] = set()
+        self._loss_percent: dict[NodeId, int] = {}
         self._has_only_disk_faults = all(isinstance(s.fault, FenceDisksFail) for s in world.scenario.schedule)
 
     def impair_disks(self, fault: FenceDisksFail) -> None:
@@ -97,6 +107,20 @@ class SimulatedSelfFencing:
         for number in fault.disks:
             for nodeid in fault.nodeids:
                 self._disks[FENCE_DISKS[number]].inject_fault(nodeid, fault.how, fault.ms)
+
+    def impair_link(self, machine: Machine, fault: LossyLink) -> None:
+        """Make a machine's link lose packets. If its daemon has withdrawn, it starts again when the loss ends."""
+        world = self._world
+
+        def repair() -> None:
+            self._loss_percent.pop(machine.nodeid, None)
+            world.network.set_lossy(machine.nodeid, is_lossy=False)
+            world.start_daemon(machine)
+
+        world.chronicle.append(steps.LinkBecameLossy(self._time.now_ms, machine.nodeid))
+        self._loss_percent[machine.nodeid] = fault.percent
+        world.network.set_lossy(machine.nodeid, is_lossy=True)
+        self._time.call_in(fault.ms, repair)
 
     def handle_step(self, machine: Machine, daemon: Daemon, event: Event) -> None:
         """Start the watcher if necessary, and answer lease requests."""
@@ -123,6 +147,10 @@ class SimulatedSelfFencing:
         node = None if machine.daemon is None else machine.daemon.participant
         if node is not None and needs_watchdog(node, node.session.me.inherits):
             return
+        self.disarm(machine)
+
+    def disarm(self, machine: Machine) -> None:
+        """End the watcher, and disarm the watchdog."""
         if watcher := self._watchers.pop(machine.nodeid, None):
             watcher.is_released = True
         if not machine.resources:
@@ -230,7 +258,9 @@ class SimulatedSelfFencing:
         node, leases, local_ms = daemon.participant, self._leases[daemon.incarnation], state.checked_ms
         if rule.needs_lease(state, local_ms) and (request := leases.request_lease(node, local_ms)):
             daemon.port.send(encode(request))
-        if state.armed_plans != node.own_work.armed_plans:
+        if self._loss_percent and self._is_link_at_fault(machine, node.session.config, state):
+            self._withdraw(machine, daemon)
+        elif state.armed_plans != node.own_work.armed_plans:
             self._world.deliver_event(machine, daemon.incarnation, WatchdogArmed(plans=state.armed_plans))
         elif rule.is_reset_imminent(state) and can_avoid_reset(
             node, is_busy=needs_watchdog(node, node.session.me.inherits)
@@ -239,6 +269,39 @@ class SimulatedSelfFencing:
             self.release(machine)
             self._world.kill_daemon(machine)
             self._time.call_in(CHECK_MS, partial(self._world.start_daemon, machine))
+
+    def _is_link_at_fault(self, machine: Machine, cluster: Cluster, state: rule.WatcherState) -> bool:
+        overdue_ms = link_loss.find_overdue_lease_ms(cluster, machine.nodeid)
+        if overdue_ms is None or state.proven_ms is None or state.checked_ms < state.proven_ms + overdue_ms:
+            return False
+        probes = {
+            peer.nodeid: [self._probe(machine, peer) for _ in range(link_loss.PROBES_MAX)]
+            for peer in self._world.machines.values()
+            if peer is not machine
+        }
+        return bool(link_loss.is_link_at_fault(cluster, machine.nodeid, probes, link_loss.WITHDRAWAL_PERCENT))
+
+    def _probe(self, machine: Machine, peer: Machine) -> link_loss.ProbeResult:
+        crossings = [self._loss_percent.get(end.nodeid, 0) for end in (machine, peer, peer, machine)]
+        if not peer.powered or any(self._rng.randrange(100) < percent for percent in crossings):
+            return link_loss.ProbeResult.LOST
+        return link_loss.ProbeResult.REFUSED if peer.daemon is None else link_loss.ProbeResult.ACCEPTED
+
+    def _withdraw(self, machine: Machine, daemon: Daemon) -> None:
+        """Kill the engine, stop the services, and exit."""
+
+        def finish() -> None:
+            if not must_stay_armed(daemon.participant, is_leaving=False):
+                self.disarm(machine)
+            self._world.chronicle.append(steps.ConditionsChanged(self._time.now_ms, (machine.nodeid,)))
+            self._world.kill_daemon(machine)
+            if machine.nodeid not in self._loss_percent:
+                self._time.call_in(CHECK_MS, partial(self._world.start_daemon, machine))
+
+        self._record_reset(machine, "withdrawal")
+        daemon.is_ending = True
+        self._world.network.host_down(machine.nodeid)
+        daemon.services.stop_all(finish)
 
     def _collect_mailboxes(self, watcher: _Watcher) -> dict[FenceDisk, mailbox.MailboxState]:
         machine = watcher.machine
@@ -297,6 +360,7 @@ class SimulatedSelfFencing:
 
     def _reset(self, machine: Machine, cause: str) -> None:
         self._record_reset(machine, cause)
+        self._world.chronicle.append(steps.MachineReset(self._time.now_ms, machine.nodeid))
         self._world.set_power(machine, False)
         self._time.call_in(
             self._rng.choice((50, 5_000, 30_000)), partial(self._world.set_power, machine, True)

@@ -28,6 +28,7 @@ from standfast.devtools.simulation.rules import (
     replicas,
     requires_quorum,
     resources,
+    watchdog_resets,
 )
 from standfast.devtools.simulation.rules.instances import evaluate_instance_rules
 from standfast.devtools.simulation.rules.verdict import Verdict
@@ -46,6 +47,7 @@ RULES = (
     maintenance.check_no_action_in_maintenance,
     quorum_disk.check_one_partition_has_disk,
     quorum_disk.check_survivor_keeps_disk,
+    watchdog_resets.check_only_faulty_node_resets,
     ownership.check_one_owner,
     requires_quorum.check_overlaps_end,
     requires_quorum.check_failover_without_fencing,

@@ -9,6 +9,7 @@ from standfast.devtools.simulation.config.policy_configs import DURABLE, SERVICE
 from standfast.devtools.simulation.faults import fault as faults
 from standfast.devtools.simulation.faults.fault import Edit, Fault, IdleOperation, ManualWork
 from standfast.devtools.simulation.scenario import SETTLED_MS, Scenario, Scheduled
+from standfast.devtools.simulation.scenarios.self_fencing import SINGLE_EVENT
 from standfast.ids import NodeId
 from standfast.wire.operations import Operation
 
@@ -67,7 +68,7 @@ def draw_operations_scenario(seed: int) -> Scenario:
 def add_operations(scenario: Scenario) -> Scenario:
     """Return the scenario, for some seeds with more kinds of faults in its schedule and with operations after it."""
     rng = Random(f"{scenario.seed} operations")
-    if scenario.operations or rng.randrange(EVERY):
+    if scenario.operations or scenario.scene == SINGLE_EVENT or rng.randrange(EVERY):
         return scenario
     schedule = list(scenario.schedule)
     for scheduled in scenario.schedule:

@@ -7,10 +7,14 @@ from standfast.devtools.simulation.scenario import Scenario, Scheduled, draw_fau
 from standfast.devtools.simulation.shared_disk import PathFault
 from standfast.ids import NodeId
 
+SINGLE_EVENT = "single event"  # the scene for S18, to which no other fault may be added
+
 
 def draw_self_fencing_scenario(seed: int) -> Scenario:
     """Generate the scenario for a seed."""
     rng = Random(f"{seed} self-fencing")
+    if seed % 5 == 0:
+        return _draw_ordinary_event(seed, rng)
     ids = [NodeId(n + 1) for n in range(rng.choice((2, 2, 3, 4)))]
     has_only_disk_faults, at_ms, schedule = rng.random() < 0.1, 28_000, []  # after the slowest boot
     for _ in range(rng.choice((2, 4, 6))):
@@ -30,6 +34,31 @@ def draw_self_fencing_scenario(seed: int) -> Scenario:
         fence_disks=_draw_disks(rng, ids),
         schedule=tuple(schedule),
         faults_end_ms=at_ms + 40_000,
+    )
+
+
+def _draw_ordinary_event(seed: int, rng: Random) -> Scenario:
+    """Generate a lossy link or a shutdown of all nodes, without any other fault."""
+    ids = [NodeId(n + 1) for n in range(rng.choice((3, 3, 4, 5)))]
+    fault: faults.Fault
+    if seed % 2:
+        ms = rng.choice((10_000, 40_000, 90_000))
+        fault = faults.LossyLink(rng.choice(ids), rng.choice((40, 60, 90)), ms)
+    else:
+        stop_ms = rng.choice((0, 60_000, 180_000))
+        ms = 4 * stop_ms + 40_000
+        delays_ms = tuple(rng.choice((0, rng.randrange(100), rng.randrange(10_000))) for _ in ids)
+        fault = faults.ShutDown(delays_ms, tuple(rng.sample(ids, rng.randint(1, len(ids)))), stop_ms, ms)
+    at_ms = rng.randint(28_000, 31_000)
+    return Scenario(
+        seed=seed,
+        nodes=len(ids),
+        services=rng.randint(1, 3),
+        post_join_delay_s=30,
+        scene=SINGLE_EVENT,
+        fence_disks=(),
+        schedule=(Scheduled(at_ms, fault),),
+        faults_end_ms=at_ms + ms + 40_000,
     )
 
 
