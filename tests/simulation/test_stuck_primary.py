@@ -50,7 +50,7 @@ def test_primary_and_follower_fail_over_and_the_copy_returns_as_a_standby(stop_h
     assert FOLLOWER in describe_unstopped_services(state, 1).problem
     services = tuple(replace(service, requires_fencing=True) for service in state.config.rm.services)
     fenced = replace(state.config, rm=replace(state.config.rm, services=services))
-    assert "wait until it has stopped on node1" in describe_unfenced_holder(state, fenced)
+    assert "wait until it has stopped on node1" in str(describe_unfenced_holder(state, fenced))
 
 
 def test_failed_request_does_not_advise_stopping_the_successor_while_the_stop_of_the_copy_is_pending():

@@ -550,7 +550,7 @@ def find_fencing_obstacle(state: ClusterState, request: FenceIntentRequest) -> R
     if request.drill and membership.may_still_run_services(state, request.victim):
         return ReasonCode.DRILL_NEEDS_DRAIN(node=name)
     if request.drill:
-        return ReasonCode.TEXT(text=explain_quorum_loss_by_drill(state, request.victim))
+        return explain_quorum_loss_by_drill(state, request.victim)
     return NO_REASON
 
 

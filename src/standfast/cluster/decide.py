@@ -84,7 +84,7 @@ from standfast.wire.protocol_versions import PREVIOUS_RELEASE, PROTOCOL_VERSION_
 from standfast.wire.reasons import Reason, ReasonCode
 
 _DECIDING = "deciding a request"
-_DEFECT = ReasonCode.TEXT(text="an internal error prevents this request; see: standfast status")
+_DEFECT = ReasonCode.REQUEST_DEFECT()
 
 _is_leaving = attrgetter("leaving")
 _get_protocol = attrgetter("protocol")
@@ -180,11 +180,7 @@ def decide(
 
 def _propose_due_request(due: cluster_state.OperatorRequest) -> AdvanceMaintenance:
     is_freeze = isinstance(due, ServiceRequest)
-    because = (
-        ReasonCode.TEXT(text="a freeze or unfreeze is due")
-        if is_freeze
-        else ReasonCode.MAINTENANCE_REQUESTED()
-    )
+    because = ReasonCode.FREEZE_DUE() if is_freeze else ReasonCode.MAINTENANCE_REQUESTED()
     return AdvanceMaintenance(request=due.id, because=because)
 
 
@@ -193,11 +189,11 @@ def _find_due_timer(state: ClusterState, now_ms: int) -> Reason | None:
     if fencing.has_unstarted_retry_delay(state.fence):
         return ReasonCode.FENCE_RETRY_DELAY()
     if (due_ms := find_next_recovery_ms(state)) is not None and due_ms <= now_ms:
-        return ReasonCode.TEXT(text="a service that caused a fencing has recovered")
+        return ReasonCode.RECOVERED_AFTER_FENCING()
     if (due_ms := find_next_failback_ms(state, state.now_ms)) is not None and due_ms <= now_ms:
-        return ReasonCode.TEXT(text="a failback delay has ended")
+        return ReasonCode.FAILBACK_DUE()
     if list_stable_instances(state, now_ms):
-        return ReasonCode.TEXT(text="a service has stayed up after a failure")
+        return ReasonCode.STAYED_UP()
     return None
 
 
@@ -246,10 +242,8 @@ def find_join_refusal(state: ClusterState, hello: Hello) -> Reason | None:
     if node.name.lower() != hello.name.lower():
         return ReasonCode.NODE_NAME_DIFFERS(number=hello.nodeid, node=node.name, name=hello.name)
     if hello.protocol < PROTOCOL_VERSION_MIN:
-        # A sentence, because that node's release cannot display a newer code.
-        return ReasonCode.TEXT(
-            text=f"it runs a release before {PREVIOUS_RELEASE}, which cannot join this cluster; upgrade that node"
-        )
+        # As text, because that node's release cannot display a newer code.
+        return ReasonCode.RELEASE_TOO_OLD(version=PREVIOUS_RELEASE).released
     if hello.protocol_min > state.protocol:
         return ReasonCode.PROTOCOL_MISMATCH(
             low=hello.protocol_min, high=hello.protocol, version=state.protocol
@@ -258,10 +252,7 @@ def find_join_refusal(state: ClusterState, hello: Hello) -> Reason | None:
         hello.protocol < state.protocol
         and hello.protocol < (required := find_required_feature_level(state)).level
     ):
-        return ReasonCode.TEXT(
-            text=f"it speaks protocol version {hello.protocol}, but the cluster requires version {required.level} "
-            f"because {required.reason}; upgrade this node"
-        )
+        return ReasonCode.PROTOCOL_TOO_LOW(version=hello.protocol, low=required.level, text=required.reason)
     return None
 
 

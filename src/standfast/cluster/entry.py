@@ -35,7 +35,8 @@ from standfast.services.state.proposal import ServiceFact
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.control.fencing import AgentRun
 from standfast.wire.ledger import Requester
-from standfast.wire.reason_encoding import decode_reason_hook, encode_reason
+from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
+from standfast.wire.reason_encoding import decode_reason_hook, encode_exact_reason, encode_reason
 
 
 class Lineage(Struct, frozen=True):
@@ -305,12 +306,15 @@ Entry = (
 ENTRY_BYTES_MAX = 16 * 1024 * 1024  # the largest message that every engine accepts
 
 _decoder: msgspec.json.Decoder[Entry] = msgspec.json.Decoder(Entry, dec_hook=decode_reason_hook)
-_encoder = msgspec.json.Encoder(enc_hook=encode_reason)
+_encoder = msgspec.json.Encoder(enc_hook=encode_exact_reason)
+_previous_encoder = msgspec.json.Encoder(enc_hook=encode_reason)
 
 
-def encode(entry: Entry) -> bytes:
-    """Encode an entry as the payload of an engine message."""
-    return _encoder.encode(entry)
+def encode(entry: Entry, protocol: int = PROTOCOL_VERSION_MIN) -> bytes:
+    """Encode an entry as the payload of an engine message. `protocol` is a version that the whole view speaks."""
+    if isinstance(entry, Snapshot):  # its joiners must compute the same digest, whoever else is in the view
+        protocol = entry.state.protocol
+    return (_encoder if protocol > PROTOCOL_VERSION_MIN else _previous_encoder).encode(entry)
 
 
 def encode_entry_key(entry: Entry) -> bytes:

@@ -31,7 +31,7 @@ from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.control.maintenance import DifferenceKind
 from standfast.wire.operations import Code, Operation
-from standfast.wire.reasons import ReasonCode
+from standfast.wire.reasons import NO_REASON, ReasonCode
 
 _REFUSED_OPERATIONS = (*START_OPERATIONS, Operation.MIGRATE, Operation.FREEZE)
 
@@ -41,10 +41,8 @@ def propose_halt_step(state: ClusterState) -> AdvanceHalt | None:
     if (after := advance_halt(state)) is state:
         return None
     if after.halt is None or after.requests != state.requests:
-        why = "an operator has repeated or cancelled the full stop"
-    else:
-        why = after.halt.failure or "the services have stopped"
-    return AdvanceHalt(because=ReasonCode.TEXT(text=why))
+        return AdvanceHalt(because=ReasonCode.HALT_REPEATED())
+    return AdvanceHalt(because=ReasonCode.TEXT(text=after.halt.failure) or ReasonCode.HALT_SERVICES_STOPPED())
 
 
 def advance_halt(state: ClusterState) -> ClusterState:
@@ -73,16 +71,16 @@ def screen_request(state: ClusterState, request: OperatorRequest) -> ClusterStat
     if isinstance(request, CancelHaltRequest) and not can_cancel_stop(state):
         if phase is StopPhase.NONE:
             return finish_request(state, request.id, Code.SUCCESS)
-        text = "the full stop cannot be cancelled now; wait for it with: standfast cluster start"
+        text = ReasonCode.HALT_NOT_CANCELLABLE()
     elif (
         phase is StopPhase.STOPPING_SERVICES
         and isinstance(request, ServiceRequest)
         and request.operation in _REFUSED_OPERATIONS
     ):
-        text = f"{ReasonCode.HALTING()}; run first: standfast cluster start"
+        text = ReasonCode.HALTING_START_FIRST()
     else:
         return state
-    return finish_request(state, request.id, Code.FAIL, text=ReasonCode.TEXT(text=text))
+    return finish_request(state, request.id, Code.FAIL, text=text)
 
 
 def can_cancel_stop(state: ClusterState) -> bool:
@@ -153,14 +151,15 @@ def _cancel_after_survey(state: ClusterState) -> ClusterState:
         None,
     )
     if conflict is None:
-        state, text = reevaluate_placement(replace(cleared, halt=None, services=comparison.records)), ""
+        state, text = (
+            reevaluate_placement(replace(cleared, halt=None, services=comparison.records)),
+            NO_REASON,
+        )
     else:
         assert state.halt is not None
         failure = f"the roles of {conflict.subject} were ambiguous, so its copies were not adopted"
         state = replace(cleared, halt=replace(state.halt, failure=failure))
-        text = f"{failure}; check their data, then repeat: standfast cluster start"
+        text = ReasonCode.HALT_ROLES_AMBIGUOUS(service=conflict.subject)
     for request in list_cancellations(state):
-        state = finish_request(
-            state, request, Code.FAIL if text else Code.SUCCESS, text=ReasonCode.TEXT(text=text)
-        )
+        state = finish_request(state, request, Code.FAIL if text else Code.SUCCESS, text=text)
     return state

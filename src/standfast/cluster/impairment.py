@@ -40,9 +40,7 @@ def index_impairments(state: ClusterState) -> dict[NodeId, str]:
 def index_agent_shortages(state: ClusterState) -> dict[NodeId, Reason]:
     """Return the members that cannot run agents, each with the reason for refusing an operation that needs it."""
     return {
-        member.nodeid: ReasonCode.TEXT(
-            text=f"{state.name_of(member.nodeid)} cannot run agents; first fix the shortage shown by: standfast status"
-        )
+        member.nodeid: ReasonCode.NO_AGENTS(node=state.name_of(member.nodeid))
         for member in state.members
         for remark in member.remarks
         if remark.check == Check.AGENTS
@@ -77,9 +75,7 @@ def find_epoch_obstacle(state: ClusterState) -> Reason:
     ]
     if not failed or can_store_epoch(state):
         return NO_REASON
-    return ReasonCode.TEXT(
-        text=f"no service can start, because the disk of {', '.join(failed)} has failed; {_EPOCH_REMEDY}"
-    )
+    return ReasonCode.EPOCH_NOT_STORED(nodes=", ".join(failed))
 
 
 def may_fence_impaired_node(state: ClusterState, nodeid: NodeId) -> bool:
@@ -148,8 +144,8 @@ def describe_possible_delay(record: ServiceRecord, state: ClusterState) -> str:
 
 
 def describe_blocked_move(service: ServiceName) -> Reason:
-    """Return the reason for fencing a node that cannot run a stop. `apply` compares it, so its text cannot change."""
-    return ReasonCode.TEXT(text=f"it could not run agents, which blocked {service}")
+    """Return the reason for fencing a node that cannot run a stop."""
+    return ReasonCode.BLOCKED_MOVE(service=service)
 
 
 def may_restart_in_place(record: ServiceRecord | None, state: ClusterState, work: ServiceWork) -> bool:

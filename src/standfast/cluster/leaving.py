@@ -52,7 +52,7 @@ def set_drained(state: ClusterState, nodeid: NodeId, *, drained: bool) -> Cluste
     """Drain or undrain a node. A drain stays in effect even if the node leaves or restarts."""
     for record in filter(is_held_in_standby, state.services):
         if record.owner == nodeid:  # a repeated standby tries its migration again
-            released = replace(record, because=ReasonCode.TEXT(text="its last migration failed"))
+            released = replace(record, because=ReasonCode.LAST_MIGRATION_FAILED())
             state = replace(state, services=upsert_record(state.services, released))
     if drained == is_in_standby(state, nodeid):
         return state
@@ -145,7 +145,7 @@ def describe_drain_obstacle(
             and not leader.frozen
             and (follower := constraints.find_holding_follower(leader.name, nodeid))
         ):
-            return ReasonCode.TEXT(text=f"{leader.name} {describe_hold(follower)}")
+            return ReasonCode.LEADER_HELD(service=leader.name, text=describe_hold(follower))
     return NO_REASON
 
 

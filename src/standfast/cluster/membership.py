@@ -342,7 +342,7 @@ def record_dlm_use(state: ClusterState, member: Member, *, in_use: bool) -> Clus
 def remove_node_fenced_on_request(state: ClusterState, cut: Cut) -> ClusterState:
     """Remove a node that was fenced while it was a member, by an operator or because of its kernel locks."""
     reason, how = ReasonCode.OWNER_FENCED_MANUALLY(), "external"
-    is_automatic = cut.because and cut.because.code in {ReasonCode.STALE_DLM_LOCKS, ReasonCode.TEXT}
+    is_automatic = cut.because and cut.because.released.code in {ReasonCode.STALE_DLM_LOCKS, ReasonCode.TEXT}
     if is_automatic:
         reason, how = ReasonCode.OWNER_FENCED(), "agent"
     return remove_departed_node(state, cut.nodeid, reason, how=how, by=cut.by, text=cut.text, runs=cut.runs)

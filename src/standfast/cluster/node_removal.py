@@ -20,8 +20,6 @@ from standfast.membership.quorum_after_failure import would_be_quorate
 from standfast.wire.operations import Code
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
-_RETRY = 'repeat the command when "standfast status" shows that this has ended'
-
 
 def apply_removal_request(state: ClusterState, request: RemovalRequest) -> ClusterState:
     """Make a member leave for its removal, or refuse. Part of `apply`, so the log orders concurrent removals."""
@@ -40,7 +38,7 @@ def describe_running_removal(state: ClusterState) -> Reason:
     """Return which member is leaving for its removal, if any."""
     for member in state.members:
         if member.is_being_removed:
-            return ReasonCode.TEXT(text=f"{state.name_of(member.nodeid)} is being removed; {_RETRY}")
+            return ReasonCode.BEING_REMOVED(node=state.name_of(member.nodeid))
     return NO_REASON
 
 
@@ -55,19 +53,16 @@ def _describe_removal_obstacle(state: ClusterState, nodeid: NodeId) -> Reason:
     if state.maintenance is not None:
         return ReasonCode.IN_MAINTENANCE()
     if state.halt is not None:
-        return ReasonCode.TEXT(text=f"{ReasonCode.HALTING()}; run first: standfast cluster start")
+        return ReasonCode.HALTING_START_FIRST()
     if running := describe_running_removal(state):
         return running
     if any(changes_membership(state, request) for request in state.requests):
-        return ReasonCode.TEXT(text=f"another command is changing the membership; {_RETRY}")
+        return ReasonCode.MEMBERSHIP_CHANGING()
     staying = tuple(
         m.nodeid
         for m in state.members
         if m.nodeid != nodeid and is_staying(m) and m.status is not MemberStatus.AWAY
     )
     if not would_be_quorate(state.config, state.ballot, frozenset(staying), has_device=True):
-        return ReasonCode.TEXT(
-            text=f"the cluster would lose quorum without {state.name_of(nodeid)}; "
-            "unless another node is being removed, start the absent ones with: standfast cluster start"
-        )
+        return ReasonCode.REMOVAL_BREAKS_QUORUM(node=state.name_of(nodeid))
     return describe_leave_obstacle(state, nodeid) or describe_frozen_service(state, nodeid)

@@ -8,7 +8,7 @@ from standfast.cluster.participant_effects import AnswerRequest, Effect, Send
 from standfast.cluster.replication.replica import Session, has_epoch_begun
 from standfast.cluster.state import ClusterState, ExpectedRequest, OperatorRequest, Outcome
 from standfast.wire.operations import Code
-from standfast.wire.reasons import ReasonCode
+from standfast.wire.reasons import Reason, ReasonCode
 
 
 def accept_request(
@@ -20,14 +20,12 @@ def accept_request(
         view = session.view
         assert view is not None
         if not session.opened:
-            return own_work, [
-                _build_failure(request, Code.AGAIN, "the membership is still being established")
-            ]
+            return own_work, [_build_failure(request, Code.AGAIN, ReasonCode.MEMBERSHIP_UNSETTLED())]
         return with_asked, [Send(entry=Request(view_id=view.view_id, request=request))]
     if session.quorate is False:
-        return own_work, [_build_failure(request, Code.NO_QUORUM, "this node has no quorum")]
+        return own_work, [_build_failure(request, Code.NO_QUORUM, ReasonCode.NOT_QUORATE())]
     if session.state is None or session.evicted:  # otherwise it is sent once the epoch has begun
-        return own_work, [_build_failure(request, Code.AGAIN, "this node is not synced with the cluster yet")]
+        return own_work, [_build_failure(request, Code.AGAIN, ReasonCode.NOT_SYNCED())]
     return with_asked, []
 
 
@@ -42,13 +40,13 @@ def fail_unrecorded_requests(own_work: NodeWork, session: Session) -> tuple[Node
     recorded = set() if state is None else _list_replicated_request_ids(state)
     lost = [r for r in own_work.asked if r.id not in recorded]
     kept = tuple(r for r in own_work.asked if r.id in recorded)
-    effects: list[Effect] = [_build_failure(r, Code.NO_QUORUM, "quorum was lost") for r in lost]
+    effects: list[Effect] = [_build_failure(r, Code.NO_QUORUM, ReasonCode.QUORUM_LOST()) for r in lost]
     return replace(own_work, asked=kept), effects
 
 
 def fail_all_requests(own_work: NodeWork) -> list[Effect]:
     """Fail all unanswered requests because this daemon is restarting."""
-    return [_build_failure(r, Code.AGAIN, "this node is restarting") for r in own_work.asked]
+    return [_build_failure(r, Code.AGAIN, ReasonCode.NODE_RESTARTING()) for r in own_work.asked]
 
 
 def pop_finished_request_answers(own_work: NodeWork, session: Session) -> tuple[NodeWork, list[Effect]]:
@@ -68,14 +66,14 @@ def _list_replicated_request_ids(state: ClusterState) -> set[str]:
     return recorded if state.distribution is None else recorded | {state.distribution.request}
 
 
-def _build_failure(request: OperatorRequest, code: Code, text: str) -> AnswerRequest:
+def _build_failure(request: OperatorRequest, code: Code, text: Reason) -> AnswerRequest:
     reason = {Code.NO_QUORUM: "not-quorate"}.get(code, "not-synced")
     return AnswerRequest(
         outcome=Outcome(
             request=request.id,
             asked_by=request.asked_by,
             code=code,
-            text=ReasonCode.TEXT(text=text),
+            text=text,
             reason=reason,
         )
     )

@@ -20,7 +20,7 @@ from standfast.cluster.state import digest
 from standfast.decoding import UnreadableError, from_json
 from standfast.wire.control.readiness import CheckProposedServices
 from standfast.wire.control.service_logs import NodeLogs
-from standfast.wire.reason_encoding import decode_reason_hook, encode_reason
+from standfast.wire.reason_encoding import decode_reason_hook, encode_exact_reason
 
 FORMAT = 1  # line format version; raise it if an earlier release would misread the lines
 # A Beginning holds several copies of the state, each of which fits into one entry.
@@ -78,7 +78,7 @@ class _Header(Struct, frozen=True):
 
 _decoder: json.Decoder[Line] = json.Decoder(Line, dec_hook=decode_reason_hook)
 _header_decoder: json.Decoder[_Header] = json.Decoder(_Header)
-_encoder = json.Encoder(enc_hook=encode_reason)
+_encoder = json.Encoder(enc_hook=encode_exact_reason)
 
 
 def create_recorded_snapshot(node: Participant, release: str, wall_ms: int) -> RecordedSnapshot:

@@ -15,7 +15,7 @@ from standfast.membership.quorum_after_failure import would_be_quorate
 from standfast.membership.votes import build_vote_table
 from standfast.services.state.proposal import Answer
 from standfast.wire.operations import Code
-from standfast.wire.reasons import ReasonCode
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
 def decide_vote_request(
@@ -42,40 +42,34 @@ def apply_vote_change(ballot: quorum.Ballot, proposal: SetExpected | SetVotes) -
             assert_never(proposal)
 
 
-def describe_quorum_loss(state: ClusterState, new: Cluster) -> str:
-    """Return why activating a configuration would cost the members their quorum, or "" if it would not."""
+def describe_quorum_loss(state: ClusterState, new: Cluster) -> Reason:
+    """Return why activating a configuration would cost the members their quorum, or NO_REASON."""
     after = quorum.apply_quorum_event(state.ballot, quorum.VoteTableChanged(build_vote_table(new)))
     if obstacle := _describe_quorum_disk_obstacle(state, new, after):
         return obstacle
     if after.quorate or after.table.arbiter or not state.ballot.quorate:
-        return ""
+        return NO_REASON
     known = {node.nodeid for node in state.config.nodes}
     missing = [n.name for n in new.nodes if n.nodeid in known and n.nodeid not in state.ballot.present]
-    remedy = (
-        f"start {', '.join(missing)} first"
-        if missing
-        else "add fewer nodes at a time, and start them before adding more"
-    )
-    return (
-        f"the cluster would lose its quorum and stop all services: version {new.config_version} needs {after.quorum} "
-        f"votes, and the members have {after.total}; {remedy}"
-    )
+    version, needed, votes = new.config_version, after.quorum, after.total
+    if missing:
+        return ReasonCode.CONFIG_NEEDS_NODES(
+            version=version, quorum=needed, votes=votes, nodes=", ".join(missing)
+        )
+    return ReasonCode.CONFIG_ADDS_TOO_MANY(version=version, quorum=needed, votes=votes)
 
 
-def _describe_quorum_disk_obstacle(state: ClusterState, new: Cluster, after: quorum.Ballot) -> str:
+def _describe_quorum_disk_obstacle(state: ClusterState, new: Cluster, after: quorum.Ballot) -> Reason:
     """Refuse to change the disk's votes while a node is absent, because it could gain quorum under the old rules."""
     old_votes, new_votes = (c.messaging.disk.votes if c.messaging.disk else 0 for c in (state.config, new))
     present = state.ballot.present
     missing = [n.name for n in new.nodes if state.node(n.nodeid) is not None and n.nodeid not in present]
     if missing and old_votes != new_votes:
-        return f"the quorum disk's votes can change only while all nodes are members; start {', '.join(missing)} first"
+        return ReasonCode.DISK_VOTES_NEED_NODES(nodes=", ".join(missing))
     was_quorate = would_be_quorate(state.config, state.ballot, present)
     if new_votes and was_quorate and not would_be_quorate(new, after, present, has_device=old_votes > 0):
-        remedy = (
-            "add fewer nodes at a time" if old_votes else "give the disk fewer votes than the members have"
-        )
-        return f"the cluster would lose its quorum and stop all services; {remedy}"
-    return ""
+        return ReasonCode.DISK_ADDS_TOO_MANY() if old_votes else ReasonCode.DISK_HAS_TOO_MANY_VOTES()
+    return NO_REASON
 
 
 def _build_proposal(members: tuple[NodeId, ...], request: QuorumRequest) -> SetExpected | SetVotes:

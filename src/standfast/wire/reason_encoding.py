@@ -15,12 +15,21 @@ _DEPTH_MAX = 16  # reasons that are nested more deeply are read as plain text
 _CACHE_SIZE = 1024  # thousands of services share a few reasons
 
 
+_ADDED_BY_TEXT = {
+    code.value: code() for code in ReasonCode if code.name not in LEGACY_TEXTS and "{" not in code.value
+}
+"""The codes without arguments that the previous release lacks, by the text that it uses for each."""
+
+
 @lru_cache(_CACHE_SIZE)
 def encode_reason(reason: Reason) -> str:
-    """Return the code's name and the arguments, sorted by name, each after a separator; "" for no reason."""
-    values = (encode_reason(v) if isinstance(v, Reason) else v for v in reason.arguments.values())
-    parts = (reason.code.name, *values) if reason else ()
-    return "".join(_SEPARATOR + part.replace(_MARK, _ESCAPED_MARK) for part in parts)
+    """Encode a reason so that the previous release can read it, as files and mixed clusters require."""
+    return _join_parts(reason.released)
+
+
+def encode_exact_reason(reason: Reason) -> str:
+    """Encode a reason with the codes of this release."""
+    return encode_reason(reason) if reason.released is reason else _join_parts(reason)
 
 
 @lru_cache(_CACHE_SIZE)
@@ -32,6 +41,8 @@ def decode_reason(text: str, depth: int = 0) -> Reason:
     keys = _list_argument_names(ReasonCode[name]) if name in ReasonCode.__members__ else None
     if keys is None or len(keys) != len(values) or depth > _DEPTH_MAX:
         return ReasonCode.TEXT(text=text)
+    if name == ReasonCode.TEXT.name and values[0] in _ADDED_BY_TEXT:
+        return _ADDED_BY_TEXT[values[0]]
     pairs = zip(keys, values, strict=True)
     return ReasonCode[name](
         **{k: decode_reason(v, depth + 1) if k in NESTED_ARGUMENTS else v for k, v in pairs}
@@ -47,9 +58,10 @@ def decode_reason_hook(kind: type, value: object) -> Reason:
 
 @lru_cache(_CACHE_SIZE)
 def to_legacy_text(reason: Reason) -> str:
-    """Return the legacy sentence for a reason, or the display text of a code that has none."""
+    """Return the legacy sentence for a reason."""
+    reason = reason.released
     arguments = {k: to_legacy_text(v) if isinstance(v, Reason) else v for k, v in reason.arguments.items()}
-    return LEGACY_TEXTS.get(reason.code.name, reason.code.value).format_map(arguments)
+    return LEGACY_TEXTS[reason.code.name].format_map(arguments)
 
 
 @lru_cache(_CACHE_SIZE)
@@ -64,6 +76,13 @@ def parse_legacy_text(text: str, depth: int = 0) -> Reason:
                 **{k: parse_legacy_text(v, depth + 1) if k in NESTED_ARGUMENTS else v for k, v in pairs}
             )
     return ReasonCode.TEXT(text=text)
+
+
+def _join_parts(reason: Reason) -> str:
+    """Return the code's name and the arguments, sorted by name, each after a separator; "" for no reason."""
+    values = (encode_exact_reason(v) if isinstance(v, Reason) else v for v in reason.arguments.values())
+    parts = (reason.code.name, *values) if reason else ()
+    return "".join(_SEPARATOR + part.replace(_MARK, _ESCAPED_MARK) for part in parts)
 
 
 @cache

@@ -1,12 +1,14 @@
 """Reason codes: why the cluster made a decision or changed its state, and the text that people read for each.
 
-Only a code's name and its arguments are replicated, so a text can be reworded if it keeps its placeholders. Pure.
+Only a code's name and its arguments are replicated, so a text can be reworded if it keeps its placeholders. The
+exception is a code that the previous release lacks: its text stands for it while that release is a member. Pure.
 See docs/dev/decisions/reason-codes.md.
 """
 
 from enum import Enum, unique
 from typing import override
 
+from standfast.wire.legacy.reasons import LEGACY_TEXTS
 from standfast.wire.remedy_names import rename_commands
 
 NESTED_ARGUMENTS = frozenset({"reason", "cause"})  # these arguments are reasons; all others are strings
@@ -15,15 +17,22 @@ NESTED_ARGUMENTS = frozenset({"reason", "cause"})  # these arguments are reasons
 class Reason:
     """An immutable reason code with its arguments. `str()` renders it for display.
 
-    It is not a Struct because it is encoded as one string (reason_encoding.py).
+    It is not a Struct because it is encoded as one string (reason_encoding.py). It equals `released`, its form for the
+    previous release, in which each code that this release has added is a TEXT reason with the same sentence.
     """
 
-    __slots__ = ("_key", "arguments", "code")
+    __slots__ = ("_key", "arguments", "code", "released_form")
 
     def __init__(self, code: ReasonCode, arguments: dict[str, str | Reason]) -> None:
         self.code = code
         self.arguments = dict(sorted(arguments.items()))
-        self._key = (code.name, *self.arguments.values())
+        self.released_form = _convert_for_previous_release(code, arguments)  # None if it is this reason
+        self._key = (self.released.code.name, *self.released.arguments.values())
+
+    @property
+    def released(self) -> Reason:
+        """This reason with only the codes of the previous release; the same object if it has no others."""
+        return self.released_form or self
 
     @override
     def __str__(self) -> str:
@@ -31,7 +40,7 @@ class Reason:
 
     @override
     def __repr__(self) -> str:
-        return f"Reason{self._key}"
+        return f"Reason{(self.code.name, *self.arguments.values())}"
 
     @override
     def __eq__(self, other: object) -> bool:
@@ -105,6 +114,23 @@ class ReasonCode(Enum):
     )
     NOT_PROMOTABLE = "the copy on {node} cannot be promoted: {text}"
     PRIMARY_CONFLICT = "{nodes} were both found as primary; compare their data, then run: {command}"
+    REPLICA_DROPPED = (
+        "the copy of {service} on {node} may have the newest data; keep that node until another copy is in "
+        "sync, or first choose another copy with: standfast replica promote --force"
+    )
+    RECORD_NOT_STORABLE = "{nodes} cannot store the replication record; check the disk with: standfast doctor"
+    RESERVATION_PENDING = (
+        "too few nodes have stored the replication record; check their disks with: standfast doctor"
+    )
+    WRITES_NEED_RECORD = (
+        "{service} would accept no writes, because {nodes} cannot store its replication record; first fix the"
+        " disk problem shown by: standfast status"
+    )
+    WRITES_NEED_AGENTS = "{service} would accept no writes, because {cause}"
+    ROLE_NOT_PROMOTED = "the role is enabled, but not promoted: {cause}"
+    NO_ELIGIBLE_COPY = "no copy is eligible; see: standfast why {service}"
+    COPY_WAS_STALE = "the copy failed its replication check while the primary worked"
+    COPY_NOT_CHECKED = "the copy did not pass its replication check before the demotion"
 
     # Failures of a service, and what followed
     START_FAILED = "start failed: {text}"
@@ -140,6 +166,27 @@ class ReasonCode(Enum):
     BLOCKS_LEAVE = "{service} may still run on it ({reason}); stop it there manually, then run: {command}"
     MIGRATION_FAILED = "{reason}, and it could not migrate: {cause}"
     LOST_IN_MIGRATION = "it was lost during the migration and has been restarted"
+    LAST_MIGRATION_FAILED = "its last migration failed"
+    BLOCKED_ON_NODES = (
+        "{cause}; it is left untouched on {nodes}; stop it with: {disable}, then start it with: {enable}"
+    )
+    BLOCKED_AND_GONE = "{cause}; clear the block with: {disable}, then start it with: {enable}"
+    FAILED_STOP_GONE = "it failed ({cause}); {goal} as soon as no node can be running it"
+    FAILED_STOP_ON_NODES = (
+        "it failed on {nodes} ({cause}), and may still run there; {goal} after a reboot or fencing of "
+        "{nodes}; or repeat the stop with: {disable}, then start it with: {enable}"
+    )
+    AWAITS_SLOW_AGENT = "it may still be running, and waits for a slow agent: {text}"
+    AWAITS_LEADER_MOVE = "{cause}; it starts again once its leader has moved to another node"
+    UNPROVEN_FOLLOWER = (
+        "{cause}; it has never started with this definition, so its leader stays; correct the definition, or "
+        "let the leader move with: standfast service cleanup {service}"
+    )
+    STOP_CONFIRMED = "an operator confirmed that it no longer runs there"
+    SCHEDULING_DEFECT = "an internal error prevents its scheduling; see: standfast status"
+    RECOVERED_AFTER_FENCING = "a service that caused a fencing has recovered"
+    FAILBACK_DUE = "a failback delay has ended"
+    STAYED_UP = "a service has stayed up after a failure"
 
     # Why a service starts, stops or moves
     NEVER_STARTED = "it has not run since the cluster started"
@@ -169,6 +216,11 @@ class ReasonCode(Enum):
     OWNER_FENCED_MANUALLY = "its node was fenced by an operator"
     OWNER_DECLARED_OFF = "an operator declared its node powered off"
     OWNER_REBOOTED = "its node was rebooted"
+    OWNER_LOST = "its node was lost, and it requires only quorum"
+    STOP_STUCK = "its node cannot stop the failed database, which requires only quorum"
+    OWNER_DOWN_IN_FULL_STOP = "its node went down during a full stop; run: standfast cluster start"
+    DEBUG_START_ENDED = "its debug-start has ended"
+    ADDRESS_WAIT_CANCELLED = "maintenance mode has ended its wait for an address"
 
     # Copies of clones
     COPY_WANTED = "its clone needs a copy on this node"
@@ -180,6 +232,12 @@ class ReasonCode(Enum):
     COPY_NOT_STARTED = "it is enabled, but not started: {reason}"
     NO_COPY_RUNNING = "no copy of the clone is running; enable it"
     MOVE_IS_AMBIGUOUS = "specify which instance of the clone to move: {names}"
+    ABOUT_INSTANCE = "{service}: {cause}"
+    IS_FROZEN = "it is frozen"
+    COPY_STOP_UNCONFIRMED = "a node has not confirmed that its copy is stopped"
+    SAME_SERVER = "{service} and {name} are the same server; {operation} the whole clone with: {command}"
+    FAILED_AFTER_RESTART = "it failed after its restart: {cause}"
+    RESTARTS_ABANDONED = "{cause}; the remaining copies were not restarted"
 
     # Why no node can run a service
     MANAGERS_STOPPED = "rgmanager is stopped on {nodes}; start it with: service rgmanager start"
@@ -192,6 +250,11 @@ class ReasonCode(Enum):
     DOMAIN_OFFLINE = 'no member of failover domain "{domain}" is online; start {nodes}'
     ALL_OFFLINE = "no node that could run it is online"
     NO_OTHER_NODE = "no other node can run it"
+    NO_AGENTS = "{node} cannot run agents; first fix the shortage shown by: standfast status"
+    EPOCH_NOT_STORED = (
+        "no service can start, because the disk of {nodes} has failed; a majority must store the new "
+        "membership first, so repair that disk, or run on an offline node: standfast node start"
+    )
 
     # Constraints
     BANNED = "{service} is banned from the node"
@@ -208,6 +271,13 @@ class ReasonCode(Enum):
     MUST_LEAVE = "it cannot stay on {node}: {reason}"
     PREFERRED_NODE = "it moves to {node} because it prefers {text}"
     AWAITS_DEPARTURE = "it waits until {service} has left {node}"
+    HEALTH_CHECK_FAILS = "health check {name} fails there"
+    RESOURCE_HELD = "{service} holds its {resource}"
+    COPY_FROZEN = "{service} is frozen; unfreeze it first with: {unfreeze}"
+    NO_FURTHER_DISPLACEMENT = (
+        "the service has failed there, and displaces no other service again until you run: {cleanup}"
+    )
+    LEADER_HELD = "{service} {text}"
 
     # Answers to requests for a service
     NO_SUCH_SERVICE = "no such service"
@@ -236,6 +306,22 @@ class ReasonCode(Enum):
     HOST_AWAITED = "it is waiting for a node on which it may still run"
     NOT_DURABLE = "the decision is not stored on enough nodes yet and may not hold ({text})"
     ALSO_NOT_DURABLE = "{reason}; the decision is not stored on enough nodes yet and may not hold ({text})"
+    SEE_STATUS = "{cause}; see: standfast status"
+    AWAITS_ADDRESS = "it starts once its address is free: {text}"
+    DEPENDENT_STOPS_FIRST = "{service} must stop first, but {cause}"
+    DEPENDENT_STAYS_STOPPED = (
+        "{service} would stay stopped, because {node} cannot run agents; fix the shortage, or fail over with:"
+        " standfast fence node {node}"
+    )
+    HOST_INACTIVE = (
+        "{node} is not an active member; if it is powered off, run: standfast fence confirm {node}"
+    )
+    STOP_NOT_TRIED = "the cluster has not tried to stop it on {node}; stop it with: {command}"
+    DEBUG_NODE_UNSETTLED = "this node is joining or leaving the cluster"
+    NOT_DISABLED = "{service} is not disabled"
+    MAY_RUN_ON_NODE = "{service} may be running on {node}"
+    JUST_RECONFIGURED = "the configuration of {service} has just changed"
+    PINNED_ELSEWHERE = "{service} belongs to another node"
 
     # Fencing
     UNRESPONSIVE = "its machine does not answer"  # released nodes look for this text in shared event logs
@@ -255,6 +341,83 @@ class ReasonCode(Enum):
     ALREADY_FENCING = "{node} is already being fenced from {name}; wait for the result"
     DRILL_NEEDS_DRAIN = (
         "a service may run on {node} now; move it off first with: standfast node standby {node}"
+    )
+    DAEMON_HUNG = "its daemon does not answer, although its corosync does"
+    BLOCKED_MOVE = "it could not run agents, which blocked {service}"
+    BLOCKED_PRIMARY = "its {state} disk blocked the primary of {service}"
+    LOCKS_NOT_RELEASED = "it did not release its locks after GFS2 had withdrawn from {path}"
+    DRILL_NEEDS_NODE = (
+        "the cluster would lose quorum without {node}, and stop all services; first run: standfast node start"
+        " {name}"
+    )
+    DRILL_AWAITS_FENCING = (
+        "the cluster would lose quorum without {node}, and stop all services; {name} is being fenced, so wait"
+        " until standfast status shows it online again"
+    )
+    DRILL_BREAKS_QUORUM = (
+        "the cluster would lose quorum without {node}, and stop all services; see: standfast forecast"
+    )
+
+    # Any request
+    REQUEST_DEFECT = "an internal error prevents this request; see: standfast status"
+    REQUEST_WITHDRAWN = "its command ended or lost its daemon before the request was carried out"
+    MEMBERSHIP_UNSETTLED = "the membership is still being established"
+    NOT_QUORATE = "this node has no quorum"
+    QUORUM_LOST = "quorum was lost"
+    NOT_SYNCED = "this node is not synced with the cluster yet"
+    NODE_RESTARTING = "this node is restarting"
+    DAEMON_STOPPING = "the local daemon is shutting down, so the result of the request is unknown"
+    LEFT_BEFORE_STORED = (
+        "this node left the cluster before the decision was stored; check it with: standfast status"
+    )
+
+    # Freezes and maintenance
+    FREEZE_DUE = "a freeze or unfreeze is due"
+    STAYS_FROZEN = "it stays frozen: {cause}"
+    COPY_STAYS_FROZEN = "a copy stays frozen, because {cause}"
+    NODE_IN_MAINTENANCE = "{node} is in maintenance; end it with: standfast node maintenance off {node}"
+    NODE_STAYS_IN_MAINTENANCE = "{node} stays in maintenance: {cause}"
+    NODE_UNAVAILABLE = (
+        "{node} is offline or leaving; to keep services off it, run: standfast node standby {node}"
+    )
+    STANDBY_DEFERRED = "this takes effect later, because {cause}"
+    RUNS_IN_MAINTENANCE = "{service} runs on {node}, and {cause}"
+    FROZEN_RUNS = (
+        "{service} is frozen and is running on {node}; unfreeze it first with: standfast service unfreeze "
+        "{service}"
+    )
+    FROZEN_MAY_RUN = (
+        "{service} is frozen and may be running on {node}; unfreeze it first with: standfast service unfreeze"
+        " {service}"
+    )
+    FROZEN_NEEDS_PROBE = "a frozen service must be probed, but {cause}"
+    FROZEN_PROBE_TIMED_OUT = (
+        "the probe for a frozen service timed out on {nodes}; unfreeze it first with: standfast service "
+        "unfreeze NAME"
+    )
+    AWAITS_FROZEN_RESOURCE = (
+        "{name} waits for a resource of {service}, which is frozen; unfreeze it first with: standfast service"
+        " unfreeze {service}"
+    )
+    NODE_NOT_FENCED = "{node} has not been fenced yet"
+    NODE_UNSETTLED = "{node} is joining or leaving"
+    SERVICE_UNSETTLED = "{service} is {state}"
+    HAS_LEFTOVERS = "{service} still has resources of an earlier configuration"
+    ROLLOUT_RUNNING = "a rollout is in progress"
+    OTHER_REQUEST_RUNNING = "another request is in progress"
+    SURVEY_OUTDATED = "the cluster has changed since it was probed; repeat: standfast maintenance off"
+    SURVEY_CONFLICT = "{name} {text}"
+    SURVEY_INCOMPLETE = "{node} could not be probed; run standfast up there, or have it fenced with --force"
+    SURVEY_DUPLICATE = (
+        "{service} runs on several nodes; stop it on all but one, or accept the plan with --force"
+    )
+    RESOURCES_FIXED = "the resources of {service} cannot be changed or removed: {cause}"
+    NODE_FIXED = "{node} may be running services and cannot be removed: {cause}"
+    WATCHDOG_FIXED = "watchdog fencing of {node} cannot be changed: {cause}"
+    MAINTENANCE_ENDED = "maintenance mode has ended, so the services would be stopped"
+    ABSENT_IN_MAINTENANCE = (
+        "{node} is absent and may be running services; run standfast node start there, or: standfast fence "
+        "node {node}"
     )
 
     # Membership and votes
@@ -281,6 +444,22 @@ class ReasonCode(Enum):
     EXPECTED_VOTES_SET = "an operator set the expected votes to {votes}"
     VOTES_SET = "an operator set the node's votes to {votes}"
     TOO_FEW_VOTES = "the quorum would be {quorum} votes, and the members have {votes}"
+    RELEASE_TOO_OLD = "it runs a release before {version}, which cannot join this cluster; upgrade that node"
+    PROTOCOL_TOO_LOW = (
+        "it speaks protocol version {version}, but the cluster requires version {low} because {text}; upgrade"
+        " this node"
+    )
+    BEING_REMOVED = (
+        '{node} is being removed; repeat the command when "standfast status" shows that this has ended'
+    )
+    MEMBERSHIP_CHANGING = (
+        'another command is changing the membership; repeat the command when "standfast status" shows that '
+        "this has ended"
+    )
+    REMOVAL_BREAKS_QUORUM = (
+        "the cluster would lose quorum without {node}; unless another node is being removed, start the absent"
+        " ones with: standfast cluster start"
+    )
 
     # Configuration updates
     CONFIG_PROPOSED = "an operator proposed version {version}"
@@ -308,6 +487,49 @@ class ReasonCode(Enum):
     HALTING = "the cluster is being stopped"
     FENCING_PENDING = "{node} has not been fenced yet; wait until it is"
     SERVICE_FROZEN = "{service} is frozen; unfreeze it first with: standfast service unfreeze {service}"
+    FEATURE_NEEDS_PROTOCOL = (
+        "protocol version {version} is required ({text}), but the cluster speaks version {current}; upgrade "
+        "{nodes} first"
+    )
+    VICTIM_UNARMED = (
+        "{node} has not been fenced yet, and cannot arm its watchdog with the new settings; start it, or "
+        "verify that it is off and run: standfast fence confirm {node}"
+    )
+    WAIVER_NOT_WITHDRAWN = (
+        "{nodes} could not store that fencing is required; check its disk with: standfast doctor"
+    )
+    WAIVER_IN_USE = (
+        "{service} cannot require fencing yet, because {node} may run it or one of its resources with "
+        "requires=quorum; {command} {node}"
+    )
+    WAIVER_HOLDER_ABSENT = (
+        "{service} cannot require fencing yet, because {node} is absent and could start services alone "
+        "without fencing; {command} {node}"
+    )
+    CONFIG_NEEDS_NODES = (
+        "the cluster would lose its quorum and stop all services: version {version} needs {quorum} votes, and"
+        " the members have {votes}; start {nodes} first"
+    )
+    CONFIG_ADDS_TOO_MANY = (
+        "the cluster would lose its quorum and stop all services: version {version} needs {quorum} votes, and"
+        " the members have {votes}; add fewer nodes at a time, and start them before adding more"
+    )
+    DISK_VOTES_NEED_NODES = (
+        "the quorum disk's votes can change only while all nodes are members; start {nodes} first"
+    )
+    DISK_ADDS_TOO_MANY = "the cluster would lose its quorum and stop all services; add fewer nodes at a time"
+    DISK_HAS_TOO_MANY_VOTES = (
+        "the cluster would lose its quorum and stop all services; give the disk fewer votes than the members "
+        "have"
+    )
+    HALTING_START_FIRST = "the cluster is being stopped; run first: standfast cluster start"
+    HALT_REPEATED = "an operator has repeated or cancelled the full stop"
+    HALT_SERVICES_STOPPED = "the services have stopped"
+    HALT_NOT_CANCELLABLE = "the full stop cannot be cancelled now; wait for it with: standfast cluster start"
+    HALT_ROLES_AMBIGUOUS = (
+        "the roles of {service} were ambiguous, so its copies were not adopted; check their data, then "
+        "repeat: standfast cluster start"
+    )
 
     # A member's last report
     LAST_EPOCH = "it had stored the membership"
@@ -338,14 +560,25 @@ class ReasonCode(Enum):
     LAST_DELAYED = "{service} was waiting for a slow agent there"
     LAST_REPAIRED = "{service} had been repaired there"
     LAST_REPAIR_FAILED = "{service} could not be repaired there"
+    LAST_SEEN_STOPPING = "it was last seen during a full stop"
 
     # Text that one node supplies and the others only copy, such as an agent's output
     TEXT = "{text}"
 
 
-OWNER_LOST = ReasonCode.TEXT(text="its node was lost, and it requires only quorum")
-STOP_STUCK = ReasonCode.TEXT(text="its node cannot stop the failed database, which requires only quorum")
-DAEMON_HUNG = ReasonCode.TEXT(text="its daemon does not answer, although its corosync does")
+def _convert_for_previous_release(code: ReasonCode, arguments: dict[str, str | Reason]) -> Reason | None:
+    """Return a reason without the codes that the previous release lacks, or None if it has no such code."""
+    nested = {k: v.released_form for k, v in arguments.items() if isinstance(v, Reason) and v.released_form}
+    if code.name in LEGACY_TEXTS:
+        return Reason(code, arguments | nested) if nested else None
+    # That release built one sentence, and renamed only the commands in the texts of its own codes.
+    texts = {k: v.arguments["text"] for k, v in nested.items() if v.code is ReasonCode.TEXT}
+    return ReasonCode.TEXT(text=code.value.format_map(arguments | texts))
+
+
+OWNER_LOST = ReasonCode.OWNER_LOST()
+STOP_STUCK = ReasonCode.STOP_STUCK()
+DAEMON_HUNG = ReasonCode.DAEMON_HUNG()
 DISABLING_FAILURES = frozenset(
     {
         ReasonCode.DISABLED_BY_POLICY,
@@ -356,6 +589,6 @@ DISABLING_FAILURES = frozenset(
 )
 EXPULSIONS = frozenset({ReasonCode.KILLED, ReasonCode.FENCED_ON_FAIL, ReasonCode.HARD_RECOVERY})
 """The reasons for a node's loss after which its daemon kills its services and exits."""
-LAST_SEEN_STOPPING = ReasonCode.TEXT(text="it was last seen during a full stop")
+LAST_SEEN_STOPPING = ReasonCode.LAST_SEEN_STOPPING()
 """The last report of a node that is absent when one that went down during a full stop starts alone."""
 NO_REASON = ReasonCode.TEXT(text="")

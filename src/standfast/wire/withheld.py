@@ -2,11 +2,6 @@
 
 from standfast.wire.health import Cause, CauseKind
 from standfast.wire.reasons import (
-    DAEMON_HUNG,
-    LAST_SEEN_STOPPING,
-    NO_REASON,
-    OWNER_LOST,
-    STOP_STUCK,
     Reason,
 )
 
@@ -21,7 +16,6 @@ _PUBLIC_ARGUMENTS = frozenset(
         "current",  # of a node attribute or a capacity, which the status shows
     }
 )
-_PUBLIC_TEXTS = frozenset({NO_REASON, OWNER_LOST, STOP_STUCK, DAEMON_HUNG, LAST_SEEN_STOPPING})
 _PUBLIC_CAUSES = frozenset({CauseKind.FENCING, CauseKind.DEPENDENCY, CauseKind.STARTUP, CauseKind.ADDRESS})
 
 
@@ -32,7 +26,7 @@ def get_public_text(cause: Cause) -> str:
 
 def make_reason_public(reason: Reason, substitute: str = WITHHELD) -> Reason:
     """Return a reason with `substitute` in place of each argument that may quote a program or the configuration."""
-    if reason in _PUBLIC_TEXTS:
+    if not reason:
         return reason
     arguments = dict(reason.arguments)
     for name, value in reason.arguments.items():

@@ -83,7 +83,7 @@ def describe_offer_obstacle(state: ClusterState, me: NodeId, own_work: NodeWork)
         return removal
     return (
         describe_temporary_obstacle(state, request)
-        or ReasonCode.TEXT(text=describe_unfenced_holder(state, offer.cluster))
+        or describe_unfenced_holder(state, offer.cluster)
         or describe_handover_conflict(state, offer.cluster)
     )
 

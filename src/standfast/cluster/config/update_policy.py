@@ -49,10 +49,7 @@ def propose_config_step(
             return (proposal,)
         if now_ms < state.staging.deadline_ms:
             return ()
-        because = ReasonCode.TEXT(
-            text=f"the probe for a frozen service timed out on {', '.join(map(state.name_of, nodes))}; "
-            "unfreeze it first with: standfast service unfreeze NAME"
-        )
+        because = ReasonCode.FROZEN_PROBE_TIMED_OUT(nodes=", ".join(map(state.name_of, nodes)))
         return (RejectConfig(request=request.id, reason="invalid", because=because),)
     if not staging.is_staging_finished(state, now_ms):
         return ()
@@ -111,11 +108,11 @@ def describe_temporary_obstacle(state: ClusterState, request: ConfigRequest) -> 
     """Return what in the cluster's present state prevents the activation of a valid configuration, or NO_REASON."""
     return (
         _describe_nodeid_conflict(state, request.cluster)
-        or ReasonCode.TEXT(text=describe_unmet_requirement(find_config_feature_level(request.cluster), state))
-        or ReasonCode.TEXT(text=describe_config_obstacle(state, request.cluster))
+        or describe_unmet_requirement(find_config_feature_level(request.cluster), state)
+        or describe_config_obstacle(state, request.cluster)
         or describe_manual_start(state, request)
         or _describe_unarmed_victim(state, request.cluster)
-        or ReasonCode.TEXT(text=describe_quorum_loss(state, request.cluster))
+        or describe_quorum_loss(state, request.cluster)
     )
 
 
@@ -123,11 +120,7 @@ def _describe_unarmed_victim(state: ClusterState, new: Cluster) -> Reason:
     """Object to new self-fencing settings for a victim, which cannot learn of them."""
     for victim in state.fence.victims:
         if find_plan(new, victim.nodeid) not in (None, find_plan(state.config, victim.nodeid)):
-            name = state.name_of(victim.nodeid)
-            return ReasonCode.TEXT(
-                text=f"{name} has not been fenced yet, and cannot arm its watchdog with the new settings; "
-                f"start it, or verify that it is off and run: standfast fence confirm {name}"
-            )
+            return ReasonCode.VICTIM_UNARMED(node=state.name_of(victim.nodeid))
     return NO_REASON
 
 
@@ -138,10 +131,7 @@ def _describe_dropped_replica(state: ClusterState, new: Cluster) -> Reason:
     for name in sorted(before.keys() & state.replicas.keys()):
         target = renames.get(name, name)
         if target in after and (nodes := list_irreplaceable_nodes(state, name, after[target].nodes)):
-            return ReasonCode.TEXT(
-                text=f"the copy of {name} on {min(nodes)} may have the newest data; keep that node until "
-                "another copy is in sync, or first choose another copy with: standfast replica promote --force"
-            )
+            return ReasonCode.REPLICA_DROPPED(service=name, node=min(nodes))
     return NO_REASON
 
 
@@ -170,7 +160,7 @@ def _decide_full_cluster_stop(state: ClusterState, request: HaltRequest) -> Begi
     elif dropped := _describe_dropped_replica(state, request.cluster):
         why = dropped
     elif state.maintenance is not None or request.keeps_services:
-        why = ReasonCode.TEXT(text=describe_halt_obstacle(state, request))
+        why = describe_halt_obstacle(state, request)
     elif frozen := [r.name for r in state.services if r.frozen]:
         why = ReasonCode.SERVICE_FROZEN(service=get_configured_name(frozen[0]))
     else:

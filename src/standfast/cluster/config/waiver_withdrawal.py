@@ -11,7 +11,7 @@ from standfast.cluster.store.store_replication import is_store_durable
 from standfast.cluster.store.stored_waivers import ANY_SERVICE, list_waived_keys, list_withdrawn_keys
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
-from standfast.wire.reasons import ReasonCode
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 _REJOIN_OR_REMOVE = "let that node rejoin, or run: standfast node remove"
 
@@ -22,32 +22,26 @@ def guard_waiver_withdrawal(
     """Return the proposed `steps` of an update, unless it must be rejected, or must wait for the members' disks."""
     if not steps or isinstance(steps[0], RejectConfig):
         return steps
-    text = describe_unfenced_holder(state, request.cluster)
-    if not text and state.staging and (late := _list_unwritten_members(state, request.cluster)):
+    obstacle = describe_unfenced_holder(state, request.cluster)
+    if not obstacle and state.staging and (late := _list_unwritten_members(state, request.cluster)):
         if now_ms < state.staging.deadline_ms:
             return ()
-        text = f"{', '.join(late)} could not store that fencing is required; check its disk with: standfast doctor"
-    return (reject_for_now(request, ReasonCode.TEXT(text=text)),) if text else steps
+        obstacle = ReasonCode.WAIVER_NOT_WITHDRAWN(nodes=", ".join(late))
+    return (reject_for_now(request, obstacle),) if obstacle else steps
 
 
-def describe_unfenced_holder(state: ClusterState, new: Cluster) -> str:
-    """Return which node may hold something under requires="quorum" that `new` protects by fencing, or ""."""
+def describe_unfenced_holder(state: ClusterState, new: Cluster) -> Reason:
+    """Return which node may hold something under requires="quorum" that `new` protects by fencing, or NO_REASON."""
     promised = _list_withdrawn_promises(state, new)
     for nodeid, remedy in _index_possible_holders(state, new).items():
         waived = read_waiver(state, nodeid).keys | build_waiver(state.config).keys | promised
         if withdrawn := list_withdrawn_keys(waived - {ANY_SERVICE}, new):
             name = next(name for name, keys in index_service_keys(new).items() if keys & withdrawn)
-            return (
-                f"{name} cannot require fencing yet, because {state.name_of(nodeid)} may run it or one of its "
-                f"resources with requires=quorum; {remedy} {state.name_of(nodeid)}"
-            )
+            return ReasonCode.WAIVER_IN_USE(service=name, node=state.name_of(nodeid), command=remedy)
     if ANY_SERVICE in promised and (absent := _list_absent_nodes(state, new)):
         name, node = next(s.name for s in new.rm.services if s.requires_fencing), state.name_of(absent[0])
-        return (
-            f"{name} cannot require fencing yet, because {node} is absent and could start services alone "
-            f"without fencing; {_REJOIN_OR_REMOVE} {node}"
-        )
-    return ""
+        return ReasonCode.WAIVER_HOLDER_ABSENT(service=name, node=node, command=_REJOIN_OR_REMOVE)
+    return NO_REASON
 
 
 def _list_withdrawn_promises(state: ClusterState, new: Cluster) -> frozenset[str]:

@@ -156,7 +156,7 @@ def convert_reason_to_cause(reason: Reason, node: str, failure: AgentFailure | N
 
     `failure` is used if the reason quotes it.
     """
-    inner: Reason | str | None = reason
+    inner: Reason | str | None = reason.released
     while isinstance(inner, Reason):
         text = str(inner.arguments.get("text", ""))
         if failure is not None and failure.text in text:

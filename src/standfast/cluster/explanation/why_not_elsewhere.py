@@ -134,7 +134,7 @@ def _explain_why_not_moved(
         return AlternativeNode(name, _explain_delayed_check_failover(record, owner, context), could=True)
     if any(other.fit.failed_checks) and other.score:
         return AlternativeNode(
-            name, explain_failed_check(record.name, other.fit, other.fit, placement), could=True
+            name, str(explain_failed_check(record.name, other.fit, other.fit, placement)), could=True
         )
     if other.fit.awaits_check:
         return AlternativeNode(name, "a health check has no result there yet", could=True)

@@ -4,10 +4,11 @@ from standfast.cluster.state import ClusterState
 from standfast.fencing.requested_fencing import find_fence_request
 from standfast.ids import NodeId
 from standfast.membership.quorum_after_failure import would_be_quorate
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
-def explain_quorum_loss_by_drill(state: ClusterState, victim: NodeId) -> str:
-    """Return why the cluster cannot spare a member for a drill, with the remedy; "" if it can."""
+def explain_quorum_loss_by_drill(state: ClusterState, victim: NodeId) -> Reason:
+    """Return why the cluster cannot spare a member for a drill, with the remedy; NO_REASON if it can."""
     doomed = [
         member.nodeid
         for member in state.members
@@ -16,13 +17,10 @@ def explain_quorum_loss_by_drill(state: ClusterState, victim: NodeId) -> str:
     ]
     survivors = [member.nodeid for member in state.members if member.nodeid not in (victim, *doomed)]
     if would_be_quorate(state.config, state.ballot, survivors):
-        return ""
-    problem = f"the cluster would lose quorum without {state.name_of(victim)}, and stop all services"
+        return NO_REASON
+    name = state.name_of(victim)
     if doomed:
-        return f"{problem}; {state.name_of(doomed[0])} is being fenced, so wait until standfast status shows it online again"
-    absent = [node.name for node in state.config.nodes if state.member(node.nodeid) is None]
-    return (
-        f"{problem}; first run: standfast node start {absent[0]}"
-        if absent
-        else f"{problem}; see: standfast forecast"
-    )
+        return ReasonCode.DRILL_AWAITS_FENCING(node=name, name=state.name_of(doomed[0]))
+    if absent := [node.name for node in state.config.nodes if state.member(node.nodeid) is None]:
+        return ReasonCode.DRILL_NEEDS_NODE(node=name, name=absent[0])
+    return ReasonCode.DRILL_BREAKS_QUORUM(node=name)

@@ -163,11 +163,11 @@ def find_refusal(state: ClusterState, scope: FreezeScope) -> Answer | None:
     is_freeze = scope.request.operation is Operation.FREEZE
 
     def refuse(record: ServiceRecord, code: Code, why: Reason) -> Answer:
-        text = ReasonCode.TEXT(text=f"{record.name}: {why}") if scope.is_whole_clone else why
+        text = ReasonCode.ABOUT_INSTANCE(service=record.name, cause=why) if scope.is_whole_clone else why
         return answer_request(scope.request, code, text)
 
     if scope.held_by is not None and not scope.records:
-        text = ReasonCode.TEXT(text=f"it stays frozen: {describe_node_maintenance(state, scope.held_by)}")
+        text = ReasonCode.STAYS_FROZEN(cause=describe_node_maintenance(state, scope.held_by))
         return answer_request(scope.request, Code.FAIL, text)
     for record in (r for r in scope.records if r.frozen != is_freeze):
         if record.owner is not None and state.fence.victim(record.owner) is not None:

@@ -16,9 +16,9 @@ from standfast.services.scheduler.requests import build_freeze
 from standfast.services.state.record import add_possible_host
 from standfast.services.state.sorted_records import upsert_record
 from standfast.services.state.transitions import apply_service_proposal
-from standfast.wire.control.maintenance import describe_exit_obstacle
+from standfast.wire.control.maintenance_exit import describe_exit_obstacle
 from standfast.wire.operations import Code
-from standfast.wire.reasons import ReasonCode
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
 def finish_freeze_request(state: ClusterState, scope: FreezeScope) -> ClusterState:
@@ -28,12 +28,12 @@ def finish_freeze_request(state: ClusterState, scope: FreezeScope) -> ClusterSta
         return finish_request(state, request.id, refusal.code, text=refusal.text)
     changed, conflict = adopt_findings(switch_freezes(state, scope), [scope])
     if conflict := conflict or _describe_unmanaged_owner(changed, scope):
-        why = ReasonCode.TEXT(text=f"it stays frozen: {conflict}")
+        why = ReasonCode.STAYS_FROZEN(cause=conflict)
         return finish_request(discard_surveys(state), request.id, Code.FAIL, text=why)
     if scope.held_by is None:
         return finish_request(changed, request.id, Code.SUCCESS)
-    note = f"a copy stays frozen, because {describe_node_maintenance(state, scope.held_by)}"
-    return finish_request(changed, request.id, Code.SUCCESS, text=ReasonCode.TEXT(text=note))
+    note = ReasonCode.COPY_STAYS_FROZEN(cause=describe_node_maintenance(state, scope.held_by))
+    return finish_request(changed, request.id, Code.SUCCESS, text=note)
 
 
 def switch_freezes(state: ClusterState, scope: FreezeScope) -> ClusterState:
@@ -47,13 +47,13 @@ def switch_freezes(state: ClusterState, scope: FreezeScope) -> ClusterState:
     return state
 
 
-def adopt_findings(state: ClusterState, scopes: Collection[FreezeScope]) -> tuple[ClusterState, str]:
-    """Return the state with what the surveys found of the unfrozen instances, and the conflict that forbids it, or ""."""
+def adopt_findings(state: ClusterState, scopes: Collection[FreezeScope]) -> tuple[ClusterState, Reason]:
+    """Return the state with what the surveys found of the unfrozen instances, and the conflict that forbids it, if any."""
     for scope in scopes:
         state = _mark_recipients(state, scope)
     names = {name for scope in scopes if scope.probed for name in _list_compared(state, scope)}
     if not names:
-        return state, ""
+        return state, NO_REASON
     comparison = SurveyComparison(state, names)
     conflict = describe_exit_obstacle(comparison.differences, force=True)
     return discard_surveys(replace(state, services=comparison.records)), conflict
@@ -80,13 +80,15 @@ def _list_compared(state: ClusterState, scope: FreezeScope) -> list[ServiceName]
     return [record.name for record in (*(r for r in scope.probed if r in scope.records), *vacant)]
 
 
-def _describe_unmanaged_owner(state: ClusterState, scope: FreezeScope) -> str:
-    """Return which unfrozen instance was found on a node in maintenance, whose standby would stop it, or ""."""
+def _describe_unmanaged_owner(state: ClusterState, scope: FreezeScope) -> Reason:
+    """Return which unfrozen instance was found on a node in maintenance, whose standby would stop it, if any."""
     for record in filter(None, (state.service(record.name) for record in scope.probed)):
         if not record.frozen and record.owner is not None and record.owner in list_active_marks(state):
-            node = state.name_of(record.owner)
-            return f"{record.name} runs on {node}, and {describe_node_maintenance(state, record.owner)}"
-    return ""
+            cause = describe_node_maintenance(state, record.owner)
+            return ReasonCode.RUNS_IN_MAINTENANCE(
+                service=record.name, node=state.name_of(record.owner), cause=cause
+            )
+    return NO_REASON
 
 
 def discard_surveys(state: ClusterState) -> ClusterState:

@@ -64,14 +64,12 @@ def describe_manual_start(state: ClusterState, request: OperatorRequest) -> Reas
             continue
         for name, frozen in _index_searched(state, request, member.nodeid).items():
             if name in survey.running or name in survey.partial:
-                service, verb = get_configured_name(frozen), "is" if name in survey.running else "may be"
-                return ReasonCode.TEXT(
-                    text=f"{service} is frozen and {verb} running on {state.name_of(member.nodeid)}; "
-                    f"unfreeze it first with: standfast service unfreeze {service}"
-                )
+                service, node = get_configured_name(frozen), state.name_of(member.nodeid)
+                code = ReasonCode.FROZEN_RUNS if name in survey.running else ReasonCode.FROZEN_MAY_RUN
+                return code(service=service, node=node)
     for nodeid, shortage in index_agent_shortages(state).items():
         if nodeid in _list_nodes_without_survey(state, request):
-            return ReasonCode.TEXT(text=f"a frozen service must be probed, but {shortage}")
+            return ReasonCode.FROZEN_NEEDS_PROBE(cause=shortage)
     match request:
         case LeaveRequest(asked_by=nodeid) | RemovalRequest(nodeid=nodeid) if state.maintenance is None:
             return _describe_waiting_recipient(state, nodeid)
@@ -102,10 +100,7 @@ def _describe_waiting_recipient(state: ClusterState, nodeid: NodeId) -> Reason:
         for recipient in list_recipients(state, frozen):
             if recipient.owner == nodeid:
                 service = get_configured_name(frozen.name)
-                return ReasonCode.TEXT(
-                    text=f"{recipient.name} waits for a resource of {service}, which is frozen; "
-                    f"unfreeze it first with: standfast service unfreeze {service}"
-                )
+                return ReasonCode.AWAITS_FROZEN_RESOURCE(name=recipient.name, service=service)
     return NO_REASON
 
 

@@ -11,6 +11,7 @@ from standfast.conf.instances import get_configured_name
 from standfast.ids import NodeId
 from standfast.services.state.record import ServiceRecord
 from standfast.wire.node_maintenance import MaintenanceMark, build_maintenance_write, parse_mark
+from standfast.wire.reasons import Reason, ReasonCode
 
 
 def read_mark(state: ClusterState, nodeid: NodeId) -> MaintenanceMark | None:
@@ -44,7 +45,6 @@ def is_marked(record: ServiceRecord, mark: MaintenanceMark) -> bool:
     return mark.covers(record.name) or mark.covers(get_configured_name(record.name))
 
 
-def describe_node_maintenance(state: ClusterState, nodeid: NodeId) -> str:
+def describe_node_maintenance(state: ClusterState, nodeid: NodeId) -> Reason:
     """Return the message that a node is in maintenance, with the command that ends it."""
-    name = state.name_of(nodeid)
-    return f"{name} is in maintenance; end it with: standfast node maintenance off {name}"
+    return ReasonCode.NODE_IN_MAINTENANCE(node=state.name_of(nodeid))

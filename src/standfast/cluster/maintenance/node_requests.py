@@ -32,7 +32,7 @@ from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import ServiceRecord, get_migration_target
 from standfast.wire.node_maintenance import MaintenanceMark
 from standfast.wire.operations import Code, Operation
-from standfast.wire.reasons import ReasonCode
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
 def iter_current_node_requests(state: ClusterState) -> Iterator[NodeMaintenanceRequest]:
@@ -65,7 +65,7 @@ def finish_node_request(state: ClusterState, request: NodeMaintenanceRequest) ->
     """Carry out a request that is due, or refuse it and change nothing."""
     scopes = _list_scopes(state, request)
     if obstacle := _describe_obstacle(state, request, scopes):
-        return finish_request(state, request.id, Code.FAIL, text=ReasonCode.TEXT(text=obstacle))
+        return finish_request(state, request.id, Code.FAIL, text=obstacle)
     changed = state
     for scope in scopes:
         changed = record_request(switch_freezes(changed, scope), scope.request)
@@ -74,7 +74,7 @@ def finish_node_request(state: ClusterState, request: NodeMaintenanceRequest) ->
         return finish_request(_mark_node(changed, request.nodeid, scopes), request.id, Code.SUCCESS)
     changed, conflict = adopt_findings(_unmark_node(changed, request.nodeid), scopes)
     if conflict:
-        text = ReasonCode.TEXT(text=f"{state.name_of(request.nodeid)} stays in maintenance: {conflict}")
+        text = ReasonCode.NODE_STAYS_IN_MAINTENANCE(node=state.name_of(request.nodeid), cause=conflict)
         return finish_request(discard_surveys(state), request.id, Code.FAIL, text=text)
     return finish_request(changed, request.id, Code.SUCCESS)
 
@@ -84,10 +84,10 @@ def defer_standby_change(state: ClusterState, request: DrainRequest) -> ClusterS
     mark = list_active_marks(state).get(request.nodeid)
     if mark is None:
         return state
-    text = f"this takes effect later, because {describe_node_maintenance(state, request.nodeid)}"
+    text = ReasonCode.STANDBY_DEFERRED(cause=describe_node_maintenance(state, request.nodeid))
     state = write_mark(state, request.nodeid, replace(mark, keeps_standby=request.drained))
     state = set_standby_reason(state, request.nodeid, request.reason)
-    return finish_request(state, request.id, Code.SUCCESS, text=ReasonCode.TEXT(text=text))
+    return finish_request(state, request.id, Code.SUCCESS, text=text)
 
 
 def _list_scopes(state: ClusterState, request: NodeMaintenanceRequest) -> list[FreezeScope]:
@@ -142,17 +142,17 @@ def _name_subjects(records: list[ServiceRecord], roles: list[ServiceRecord]) -> 
 
 def _describe_obstacle(
     state: ClusterState, request: NodeMaintenanceRequest, scopes: list[FreezeScope]
-) -> str:
+) -> Reason:
     name, member = state.name_of(request.nodeid), state.member(request.nodeid)
     if request.is_on and state.halt is not None:
-        return str(ReasonCode.HALTING())
+        return ReasonCode.HALTING()
     if request.is_on and (member is None or member.leaving):
-        return f"{name} is offline or leaving; to keep services off it, run: standfast node standby {name}"
+        return ReasonCode.NODE_UNAVAILABLE(node=name)
     for scope in scopes:
         if refusal := find_refusal(state, scope):
-            subject = "" if scope.is_whole_clone else f"{scope.request.service}: "
-            return f"{subject}{refusal.text}; see: standfast status"
-    return ""
+            named = ReasonCode.ABOUT_INSTANCE(service=scope.request.service, cause=refusal.text)
+            return ReasonCode.SEE_STATUS(cause=refusal.text if scope.is_whole_clone else named)
+    return NO_REASON
 
 
 def _mark_node(state: ClusterState, nodeid: NodeId, scopes: list[FreezeScope]) -> ClusterState:

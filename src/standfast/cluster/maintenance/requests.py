@@ -56,9 +56,10 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import ServiceRecord, ServiceState, is_guest
 from standfast.services.state.restart_needed import resolve_definitions
-from standfast.wire.control.maintenance import Maintenance, MaintenanceAction, describe_exit_obstacle
+from standfast.wire.control.maintenance import Maintenance, MaintenanceAction
+from standfast.wire.control.maintenance_exit import describe_exit_obstacle
 from standfast.wire.operations import Code
-from standfast.wire.reasons import ReasonCode
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
 def read_stored_maintenance(store: Store) -> Maintenance | None:
@@ -229,7 +230,7 @@ def advance_maintenance(state: ClusterState, request_id: str) -> ClusterState:
     elif request.action is MaintenanceAction.OFF and state.maintenance is not None:
         comparison = SurveyComparison(state)
         if text := _describe_off_obstacle(state, request, comparison):
-            return finish_request(state, request.id, Code.FAIL, text=ReasonCode.TEXT(text=text))
+            return finish_request(state, request.id, Code.FAIL, text=text)
         state = end_maintenance(state, comparison)
     return finish_request(state, request.id, Code.SUCCESS)
 
@@ -242,37 +243,35 @@ def end_maintenance(state: ClusterState, comparison: SurveyComparison) -> Cluste
     return _set_maintenance(replace(state, services=comparison.records, members=members, fence=fence), None)
 
 
-def describe_config_obstacle(state: ClusterState, new: Cluster) -> str:
-    """Return why a configuration must wait until maintenance has ended, or ""."""
+def describe_config_obstacle(state: ClusterState, new: Cluster) -> Reason:
+    """Return why a configuration must wait until maintenance has ended, or NO_REASON."""
     if state.maintenance is None:
-        return ""
+        return NO_REASON
+    cause = ReasonCode.IN_MAINTENANCE()
     after = _list_resource_definitions(new)
     for name, definition in _list_resource_definitions(state.config).items():
         # It may have been started manually on any node, where no probe would find the old resources.
         if after.get(name) != definition:
-            return f"the resources of {name} cannot be changed or removed: {ReasonCode.IN_MAINTENANCE()}"
+            return ReasonCode.RESOURCES_FIXED(service=name, cause=cause)
     kept = {(node.nodeid, node.name) for node in new.nodes}
     for node in state.config.nodes:
         if state.member(node.nodeid) is None and find_pending_victim(state, node.nodeid) is None:
             continue
         if (node.nodeid, node.name) not in kept:
-            return f"{node.name} may be running services and cannot be removed: {ReasonCode.IN_MAINTENANCE()}"
+            return ReasonCode.NODE_FIXED(node=node.name, cause=cause)
         if is_fenced_by_watchdog(new, node.nodeid) != is_fenced_by_watchdog(state.config, node.nodeid):
-            return f"watchdog fencing of {node.name} cannot be changed: {ReasonCode.IN_MAINTENANCE()}"
-    return ""
+            return ReasonCode.WATCHDOG_FIXED(node=node.name, cause=cause)
+    return NO_REASON
 
 
-def describe_halt_obstacle(state: ClusterState, request: HaltRequest) -> str:
-    """Return why the stack cannot stop on all nodes while the services keep running; "" if it can or need not."""
+def describe_halt_obstacle(state: ClusterState, request: HaltRequest) -> Reason:
+    """Return why the stack cannot stop on all nodes while the services keep running; NO_REASON if it can or need not."""
     if state.maintenance is None:
-        return (
-            "maintenance mode has ended, so the services would be stopped" if request.keeps_services else ""
-        )
+        return ReasonCode.MAINTENANCE_ENDED() if request.keeps_services else NO_REASON
     if victims := list_pending_victims(state):
-        name = state.name_of(victims[0].nodeid)
-        return f"{name} is absent and may be running services; run standfast up there, or: fence_node {name}"
-    nodes = [member.nodeid for member in state.members]
-    return describe_config_obstacle(state, request.cluster) or describe_stack_dependency(state.config, nodes)
+        return ReasonCode.ABSENT_IN_MAINTENANCE(node=state.name_of(victims[0].nodeid))
+    dependency = describe_stack_dependency(state.config, [member.nodeid for member in state.members])
+    return describe_config_obstacle(state, request.cluster) or ReasonCode.TEXT(text=dependency)
 
 
 def _list_resource_definitions(config: Cluster) -> dict[str, object]:
@@ -287,38 +286,38 @@ def _list_resource_definitions(config: Cluster) -> dict[str, object]:
 def _enter(state: ClusterState, request: MaintenanceRequest) -> ClusterState:
     idle = cancel_address_waits(state)
     if activity := _describe_activity(idle):
-        return finish_request(state, request.id, Code.AGAIN, text=ReasonCode.TEXT(text=activity))
+        return finish_request(state, request.id, Code.AGAIN, text=activity)
     requests = tuple(replace(request, is_entering=True) if r is request else r for r in idle.requests)
     return _set_maintenance(replace(idle, requests=requests), Maintenance(state.wall_s, request.purpose))
 
 
-def _describe_activity(state: ClusterState) -> str:
-    """Return an operation that must finish before maintenance begins, or ""."""
+def _describe_activity(state: ClusterState) -> Reason:
+    """Return an operation that must finish before maintenance begins, or NO_REASON."""
     for victim in state.fence.victims:
         if victim.attempt is not None or find_pending_victim(state, victim.nodeid):
-            return f"{state.name_of(victim.nodeid)} has not been fenced yet"
+            return ReasonCode.NODE_NOT_FENCED(node=state.name_of(victim.nodeid))
     for member in state.members:
         if not is_staying(member) or member.status is not MemberStatus.ONLINE:
-            return f"{state.name_of(member.nodeid)} is joining or leaving"
+            return ReasonCode.NODE_UNSETTLED(node=state.name_of(member.nodeid))
     for record in state.services:
         if record.owner is not None and record.state is not ServiceState.STARTED:
-            return f"{record.name} is {record.state}"
+            return ReasonCode.SERVICE_UNSETTLED(service=record.name, state=record.state)
         if record.may_run_on and (record.removed or record.leftovers):
-            return f"{record.name} still has resources of an earlier configuration"
+            return ReasonCode.HAS_LEFTOVERS(service=record.name)
     if state.rollout is not None and state.rollout.is_running:
-        return "a rollout is in progress"
+        return ReasonCode.ROLLOUT_RUNNING()
     if not is_config_settled(state) or not all(isinstance(r, MaintenanceRequest) for r in state.requests):
-        return "another request is in progress"
-    return ""
+        return ReasonCode.OTHER_REQUEST_RUNNING()
+    return NO_REASON
 
 
 def _describe_off_obstacle(
     state: ClusterState, request: MaintenanceRequest, comparison: SurveyComparison
-) -> str:
+) -> Reason:
     if state.halt is not None:
-        return str(ReasonCode.HALTING())
+        return ReasonCode.HALTING()
     if request.plan not in ("", comparison.id):
-        return "the cluster has changed since it was probed; repeat: standfast maintenance off"
+        return ReasonCode.SURVEY_OUTDATED()
     return describe_exit_obstacle(comparison.differences, force=request.force)
 
 

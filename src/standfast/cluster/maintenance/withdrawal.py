@@ -69,7 +69,7 @@ def find_orphaned_request(state: ClusterState) -> OperatorRequest | None:
 def withdraw_request(state: ClusterState, request_id: str) -> ClusterState:
     """Fail a request and its steps, unless it has ended meanwhile. Part of `apply`."""
     steps = [r.id for r in state.requests if isinstance(r, ServiceRequest) and r.parent == request_id]
-    text = ReasonCode.TEXT(text="its command ended or lost its daemon before the request was carried out")
+    text = ReasonCode.REQUEST_WITHDRAWN()
     for withdrawn_id in (request_id, *steps):
         state = finish_request(state, withdrawn_id, Code.FAIL, text=text)
     return state

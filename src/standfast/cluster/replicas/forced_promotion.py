@@ -79,9 +79,7 @@ def _find_obstacle(state: ClusterState, view: CloneView, copy: DataCopy) -> Reas
     failed = join_nodes(state.name_of(member.nodeid) for member in members if member.store_error)
     if not failed or is_record_durable(replace(state, members=members), replicas):
         return NO_REASON
-    return ReasonCode.TEXT(
-        text=f"{failed} cannot store the replication record; check the disk with: standfast doctor"
-    )
+    return ReasonCode.RECORD_NOT_STORABLE(nodes=failed)
 
 
 def _iter_pending_forces(state: ClusterState, name: ServiceName) -> Iterator[ReplicaRequest]:

@@ -71,9 +71,7 @@ from standfast.cluster.store.stored_text import encode_stored_text
 from standfast.ids import NodeId, ServiceName
 from standfast.wire.reasons import ReasonCode
 
-RESERVATION_PENDING = ReasonCode.TEXT(
-    text="too few nodes have stored the replication record; check their disks with: standfast doctor"
-)
+RESERVATION_PENDING = ReasonCode.RESERVATION_PENDING()
 
 
 def put_replica_set(state: ClusterState, name: ServiceName, replicas: ReplicaSet) -> ClusterState:

@@ -17,6 +17,7 @@ from standfast.services.instance_index import (
     index_endpoints,
 )
 from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
 class Requirement(Struct, frozen=True, order=True):
@@ -46,15 +47,17 @@ def describe_unsupported_config(config: Cluster, state: ClusterState | None) -> 
 
     The previous release overlooks the new settings, so the check cannot be left to the proposer or the coordinator.
     """
-    return "" if state is None else describe_unmet_requirement(find_config_feature_level(config), state)
+    return "" if state is None else str(describe_unmet_requirement(find_config_feature_level(config), state))
 
 
-def describe_unmet_requirement(requirement: Requirement, state: ClusterState) -> str:
-    """Return why the cluster cannot start to use a feature; "" if it can."""
+def describe_unmet_requirement(requirement: Requirement, state: ClusterState) -> Reason:
+    """Return why the cluster cannot start to use a feature; NO_REASON if it can."""
     if requirement.level <= state.protocol:
-        return ""
+        return NO_REASON
     old = ", ".join(state.name_of(m.nodeid) for m in state.members if m.protocol < requirement.level)
-    return (
-        f"protocol version {requirement.level} is required ({requirement.reason}), but the cluster speaks version "
-        f"{state.protocol}; upgrade {old or 'the node that is joining'} first"
+    return ReasonCode.FEATURE_NEEDS_PROTOCOL(
+        version=requirement.level,
+        text=requirement.reason,
+        current=state.protocol,
+        nodes=old or "the node that is joining",
     )

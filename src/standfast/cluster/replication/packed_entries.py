@@ -8,15 +8,16 @@ import zlib
 from standfast.cluster.entry import ENTRY_BYTES_MAX, Barrier, Entry, decode, encode
 from standfast.decoding import UnreadableError
 from standfast.ids import Incarnation
+from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
 
 PACK_BYTES = 64 * 1024  # longer entries are compressed
 UNPACKED_BYTES_MAX = 128 * 1024 * 1024  # longest entry, before it is compressed
 COMPRESSION = 1  # zlib level; higher levels are slower for little gain
 
 
-def pack_entry(entry: Entry) -> bytes | None:
-    """Return the message for an entry, or None if it exceeds the size limit."""
-    payload = encode(entry)
+def pack_entry(entry: Entry, protocol: int = PROTOCOL_VERSION_MIN) -> bytes | None:
+    """Return the message for an entry, or None if it exceeds the size limit. `protocol` is as for `encode`."""
+    payload = encode(entry, protocol)
     if len(payload) > PACK_BYTES:
         if len(payload) > UNPACKED_BYTES_MAX:
             return None

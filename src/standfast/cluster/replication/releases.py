@@ -8,6 +8,7 @@ How to add a field: docs/dev/development.md.
 
 from collections.abc import Callable, Iterable
 from functools import cache
+from operator import is_
 from typing import Any
 
 from msgspec import NODEFAULT, Struct, json, to_builtins
@@ -17,7 +18,8 @@ from standfast.conf.service_attributes import LATER_ATTRIBUTES
 from standfast.wire.control.replicas import ChangeReplica
 from standfast.wire.operations import Operation
 from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
-from standfast.wire.reason_encoding import encode_reason
+from standfast.wire.reason_encoding import decode_reason, encode_exact_reason, encode_reason
+from standfast.wire.reasons import Reason
 
 FIELDS_SINCE: dict[str, int] = {
     **{f"Service.{attribute.field}": attribute.since for attribute in LATER_ATTRIBUTES},
@@ -57,7 +59,7 @@ def get_min_protocol_for_type(record: Struct) -> int:
 def encode_for_protocol(part: object, protocol: int) -> bytes:
     """Return the JSON of a part of the state, as a node that speaks this version of the protocol writes it."""
     if protocol >= _LAST_FIELD_VERSION:
-        return json.encode(part, order="deterministic", enc_hook=encode_reason)
+        return json.encode(part, order="deterministic", enc_hook=encode_exact_reason)
     return encode_without_fields(part, lambda record: list_newer_fields(type(record), protocol))
 
 
@@ -94,12 +96,15 @@ def _reset_nested_newer_fields(value: object, protocol: int) -> object:
     """Reset later fields within a value. An unchanged value keeps its identity, by which callers detect changes."""
     if isinstance(value, Struct):
         return reset_newer_protocol_fields(value, protocol)
+    if isinstance(value, Reason):  # equal reasons can have different codes, which a later digest would cover
+        decoded = decode_reason(encode_reason(value))
+        return value if encode_exact_reason(decoded) == encode_exact_reason(value) else decoded
     if isinstance(value, tuple):
         items = tuple(_reset_nested_newer_fields(item, protocol) for item in value)
-        return value if items == value else items
+        return value if all(map(is_, items, value, strict=True)) else items
     if isinstance(value, dict):
         mapping = {key: _reset_nested_newer_fields(item, protocol) for key, item in value.items()}
-        return value if mapping == value else mapping
+        return value if all(map(is_, mapping.values(), value.values(), strict=True)) else mapping
     return value
 
 

@@ -257,9 +257,7 @@ def _find_blocked_primary(state: ClusterState, member: Member) -> Reason:
         else:
             is_blocking = _would_serve_without(node, replicas.record, view, impaired)
         if is_blocking:
-            return ReasonCode.TEXT(
-                text=f"its {'failed' if has_failed else 'full'} disk blocked the primary of {name}"
-            )
+            return ReasonCode.BLOCKED_PRIMARY(state="failed" if has_failed else "full", service=name)
     return NO_REASON
 
 

@@ -10,7 +10,7 @@ from standfast.services.state.record import ServiceRecord, ServiceState, add_pos
 from standfast.services.state.sorted_records import upsert_record
 from standfast.services.work.reconcile import Phase
 from standfast.wire.operations import Code
-from standfast.wire.reasons import ReasonCode
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
 def apply_debug_request(state: ClusterState, request: DebugStartRequest) -> ClusterState:
@@ -20,8 +20,7 @@ def apply_debug_request(state: ClusterState, request: DebugStartRequest) -> Clus
     """
     record, nodeid = _find_managed_record(state, request.service), request.asked_by
     if record is not None and (obstacle := _describe_obstacle(state, record, nodeid)):
-        text = ReasonCode.TEXT(text=f"{obstacle}; see: standfast status")
-        return finish_request(state, request.id, Code.FAIL, text=text)
+        return finish_request(state, request.id, Code.FAIL, text=ReasonCode.SEE_STATUS(cause=obstacle))
     if record is not None and (not record.may_run_on or record.debug_node == nodeid):
         record = replace(
             add_possible_host(record, nodeid),
@@ -46,14 +45,14 @@ def _find_managed_record(state: ClusterState, service: ServiceName) -> ServiceRe
     return record if record is not None and is_managed(state, record) else None
 
 
-def _describe_obstacle(state: ClusterState, record: ServiceRecord, nodeid: NodeId) -> str:
+def _describe_obstacle(state: ClusterState, record: ServiceRecord, nodeid: NodeId) -> Reason:
     member = state.member(nodeid)
     if member is None or member.status is not MemberStatus.ONLINE or is_vacating(state, member):
-        return "this node is joining or leaving the cluster"
+        return ReasonCode.DEBUG_NODE_UNSETTLED()
     if record.state is not ServiceState.DISABLED or record.intent is not None:
-        return f"{record.name} is not disabled"
+        return ReasonCode.NOT_DISABLED(service=record.name)
     if others := [node_id for node_id in record.may_run_on if node_id != nodeid]:
-        return f"{record.name} may be running on {state.name_of(others[0])}"
+        return ReasonCode.MAY_RUN_ON_NODE(service=record.name, node=state.name_of(others[0]))
     if record.removed or (record.debug_node is not None and record.running_definition != record.definition):
-        return f"the configuration of {record.name} has just changed"
-    return "" if record.is_allowed_on(nodeid) else f"{record.name} belongs to another node"
+        return ReasonCode.JUST_RECONFIGURED(service=record.name)
+    return NO_REASON if record.is_allowed_on(nodeid) else ReasonCode.PINNED_ELSEWHERE(service=record.name)

@@ -62,7 +62,7 @@ def answer_waiting_requests(state: ClusterState) -> ClusterState:
         if record.intent is not None and (request := record.intent.request) is not None:
             detached = replace(record, intent=replace(record.intent, request=None))
             state = replace(state, services=upsert_record(state.services, detached))
-            text = ReasonCode.TEXT(text=f"it starts once its address is free: {remark.text}")
+            text = ReasonCode.AWAITS_ADDRESS(text=remark.text)
             state = finish_request(state, request, Code.FAIL, text=text)
     return state
 
@@ -73,7 +73,7 @@ def cancel_address_waits(state: ClusterState) -> ClusterState:
     Their nodes withdraw them, and remain possible hosts until they have confirmed that after the maintenance.
     """
     state = answer_waiting_requests(state)
-    because = ReasonCode.TEXT(text="maintenance mode has ended its wait for an address")
+    because = ReasonCode.ADDRESS_WAIT_CANCELLED()
     for record, _ in _list_address_waits(state):
         assert record.owner is not None
         stopped = add_possible_host(

@@ -30,28 +30,23 @@ def index_stop_obstacles(state: ClusterState) -> dict[ServiceName, Reason]:
         for name in index_replicated_clones(state.config):
             view = CloneView(state, name)
             if view.role is not None and view.role.owner in shortages:  # only its agent can drop a secondary
-                reason = ReasonCode.TEXT(
-                    text=f"{name} would accept no writes, because {shortages[view.role.owner]}"
-                )
+                reason = ReasonCode.WRITES_NEED_AGENTS(service=name, cause=shortages[view.role.owner])
                 obstacles |= {
                     view.copies[node].name: reason for node in _list_needed_secondaries(state, name, view)
                 }
         for record in state.services:
             for other in list_stopping_dependents(state, record):
                 if other.owner is not None and other.owner != record.owner and other.owner in shortages:
-                    text = f"{other.name} must stop first, but {shortages[other.owner]}"
-                    obstacles[record.name] = ReasonCode.TEXT(text=text)
+                    obstacles[record.name] = ReasonCode.DEPENDENT_STOPS_FIRST(
+                        service=other.name, cause=shortages[other.owner]
+                    )
                 elif (
                     record.owner in shortages
                     and other.owner != record.owner
                     and other.state not in STOPPING_STATES
                 ):
                     node = state.name_of(record.owner)
-                    text = (
-                        f"{other.name} would stay stopped, because {node} cannot run agents; "
-                        f"fix the shortage, or fail over with: standfast fence node {node}"
-                    )
-                    obstacles[record.name] = ReasonCode.TEXT(text=text)
+                    obstacles[record.name] = ReasonCode.DEPENDENT_STAYS_STOPPED(service=other.name, node=node)
     return obstacles
 
 
@@ -73,11 +68,7 @@ def iter_record_obstacles(state: ClusterState) -> Iterator[tuple[ServiceRecord, 
     for clone, record in _iter_recorded_instances(state) if blocking else ():
         if not would_stop_cause_fencing(state, record):
             nodes = ", ".join(state.name_of(member.nodeid) for member in blocking)
-            text = (
-                f"{clone} would accept no writes, because {nodes} cannot store its replication record; "
-                "first fix the disk problem shown by: standfast status"
-            )
-            yield record, ReasonCode.TEXT(text=text)
+            yield record, ReasonCode.WRITES_NEED_RECORD(service=clone, nodes=nodes)
 
 
 def would_stop_cause_fencing(state: ClusterState, record: ServiceRecord) -> bool:

@@ -209,8 +209,7 @@ def _resolve_held_answer(state: ClusterState | None, held: HeldAnswer, local_ms:
     """
     outcome = held.outcome
     if state is None:
-        text = "this node left the cluster before the decision was stored; check it with: standfast status"
-        return replace(outcome, code=Code.AGAIN, text=ReasonCode.TEXT(text=text))
+        return replace(outcome, code=Code.AGAIN, text=ReasonCode.LEFT_BEFORE_STORED())
     if is_store_durable(state, held.index):
         return outcome
     silent = [m for m in state.members if m.store_index < held.index]

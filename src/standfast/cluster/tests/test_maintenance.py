@@ -125,7 +125,7 @@ def test_watchdog_fencing_is_never_undermined(state):
     assert may_keep_services(make_session(state, state.config))
     assert not may_keep_services(make_session(state, config))
     assert not can_detach(make_session(state, config))
-    assert "watchdog fencing of node1" in requests.describe_config_obstacle(state, config)
+    assert "watchdog fencing of node1" in str(requests.describe_config_obstacle(state, config))
     state = membership.mark_member_lost(replace(state, config=config), state.members[-1], NO_REASON)
     assert "standfast fence confirm node3" in str(run_request(state, "off", force=True).outcomes[-1].text)
 
@@ -133,11 +133,11 @@ def test_watchdog_fencing_is_never_undermined(state):
 def test_stack_restart_is_refused_if_services_would_stop_or_be_forgotten(state):
     request = HaltRequest(id="h", asked_by=1, document="", cluster=state.config, keeps_services=True)
     assert not requests.describe_halt_obstacle(state, request)
-    assert "has ended" in requests.describe_halt_obstacle(run_request(state, "off"), request)
+    assert "has ended" in str(requests.describe_halt_obstacle(run_request(state, "off"), request))
     with_dlm = replace(state, config=replace(state.config, dlm=Dlm()))
-    assert "GFS2 mounts" in requests.describe_halt_obstacle(with_dlm, request)
+    assert "GFS2 mounts" in str(requests.describe_halt_obstacle(with_dlm, request))
     smaller = replace(request, cluster=replace(state.config, nodes=state.config.nodes[:2]))
-    assert "node3 may be running" in requests.describe_halt_obstacle(state, smaller)
+    assert "node3 may be running" in str(requests.describe_halt_obstacle(state, smaller))
 
 
 @pytest.mark.parametrize(

@@ -9,14 +9,23 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import json
+from msgspec.structs import replace
 
 import standfast
 from standfast.cluster.entry import Decision, decode, encode
+from standfast.cluster.membership import negotiate_protocol
 from standfast.cluster.proposal import Tick
-from standfast.cluster.state import digest
+from standfast.cluster.state import PROTOCOL_VERSION, digest
 from standfast.cluster.tests.test_late_entries import state_after
 from standfast.wire.legacy.reasons import ARGUMENT_PATTERNS, LEGACY_TEXTS
-from standfast.wire.reason_encoding import decode_reason, encode_reason, parse_legacy_text, to_legacy_text
+from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
+from standfast.wire.reason_encoding import (
+    decode_reason,
+    encode_exact_reason,
+    encode_reason,
+    parse_legacy_text,
+    to_legacy_text,
+)
 from standfast.wire.reasons import NESTED_ARGUMENTS, Reason, ReasonCode
 
 SAMPLES = {"goal": "relocate", "number": "2", "service": "service:my web", "state": "stopped"}
@@ -61,6 +70,7 @@ def test_every_call_passes_the_arguments_of_its_code():
 def test_encodings_are_lossless(code, text):
     reason = make_reason(code, text)
     assert decode_reason(encode_reason(reason)) == reason
+    assert repr(decode_reason(encode_exact_reason(reason))) == repr(reason)
     for legacy in (text, to_legacy_text(reason)):
         assert to_legacy_text(parse_legacy_text(legacy)) == legacy
 
@@ -91,6 +101,35 @@ def test_entry_is_sent_with_codes_and_also_read_with_sentences():
     decision = Decision(view_id=1, now_ms=0, wall_s=0, proposals=(Tick(because=ReasonCode.OWNER_REBOOTED()),))
     assert b"OWNER_REBOOTED" in encode(decision)
     assert decode(encode(decision)) == decode(json.encode(decision, enc_hook=to_legacy_text)) == decision
+
+
+@pytest.mark.parametrize("code", [code for code in ReasonCode if code.name not in LEGACY_TEXTS], ids=str)
+def test_added_code_is_text_for_the_previous_release(code):
+    reason = ReasonCode.RECOVERY(reason=make_reason(code, "word"))
+    decision = Decision(view_id=1, now_ms=0, wall_s=0, proposals=(Tick(because=reason),))
+    assert code.name.encode() in encode(decision, PROTOCOL_VERSION)
+    assert code.name.encode() not in encode(decision, PROTOCOL_VERSION_MIN)
+    (received,) = decode(encode(decision, PROTOCOL_VERSION_MIN)).proposals
+    assert (received.because, str(received.because)) == (reason, str(reason))
+
+
+def test_added_code_keeps_the_former_commands_of_its_sentence():
+    conflict = ReasonCode.SURVEY_CONFLICT(name="vapp1", text="is absent; run standfast up")
+    reason = ReasonCode.STAYS_FROZEN(cause=conflict)
+    assert reason.released.arguments == {"text": "it stays frozen: vapp1 is absent; run standfast up"}
+    assert str(reason).endswith("run standfast node start")
+
+
+def test_members_with_a_code_and_with_its_text_agree_after_the_upgrade():
+    state = replace(state_after("ask -e absent by=1"), protocol=PROTOCOL_VERSION_MIN)
+    reason = ReasonCode.NO_AGENTS(node="node1")
+    states = [
+        replace(state, outcomes=(replace(state.outcomes[-1], text=form),))
+        for form in (reason, reason.released)
+    ]
+    upgraded = [negotiate_protocol(each, PROTOCOL_VERSION) for each in states]
+    assert [each.protocol for each in upgraded] == [PROTOCOL_VERSION] * 2
+    assert (digest(states[0]), digest(upgraded[0])) == (digest(states[1]), digest(upgraded[1]))
 
 
 def test_legacy_table_is_frozen():

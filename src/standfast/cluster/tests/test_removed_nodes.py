@@ -10,7 +10,7 @@ from standfast.cluster.participant_events import AttributeSubmitted
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 from standfast.wire.bans import Ban, build_ban_write
-from standfast.wire.control.maintenance import describe_exit_obstacle
+from standfast.wire.control.maintenance_exit import describe_exit_obstacle
 
 WEB = '<service name="web"/>'
 CRASH = ("daemon 1 dies", "daemon 2 dies", "daemon 3 dies")
@@ -58,8 +58,8 @@ def test_omitted_node_blocks_services_until_an_operator_confirms_it():
     status = build_cluster_status(cluster.world.machines[1].daemon, 0, addresses={}, clients=0)
     assert [(node.name, node.estranged) for node in status.nodes if node.victim] == [("node3", True)]
     assert status.fencing[0].endswith("power it off, then run: standfast fence confirm node3")
-    assert "node3 is no longer in" in describe_exit_obstacle(
-        SurveyComparison(cluster.state).differences, force=True
+    assert "node3 is no longer in" in str(
+        describe_exit_obstacle(SurveyComparison(cluster.state).differences, force=True)
     )
 
     tell_at_once(cluster, "dies 1", "dies 2", "boots 1", "boots 2")

@@ -18,7 +18,7 @@ from standfast.cluster.locks.manager import LockManager
 from standfast.cluster.locks.table import LockMessage
 from standfast.cluster.participant_effects import Effect
 from standfast.cluster.participant_events import Event
-from standfast.cluster.replication.replica import Identity
+from standfast.cluster.replication.replica import Identity, find_common_protocol
 from standfast.cluster.state import ClusterState, OperatorRequest
 from standfast.devtools.sim_engine.sim import SimNetwork
 from standfast.devtools.simulation import chronicle as steps
@@ -563,7 +563,7 @@ class World:
             self.time.log_line(f"{machine.name} sends {format_log_entry(entry)}")
         self.counts[f"messages: {type(entry).__name__}"] += 1
         try:
-            daemon.port.send(encode(entry))
+            daemon.port.send(encode(entry, find_common_protocol(daemon.participant.session)))
         except EngineError as error:
             self.chronicle.append(
                 steps.InvalidAction(self.time.now_ms, f"the engine refused a message: {error}")

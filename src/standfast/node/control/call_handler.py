@@ -278,7 +278,7 @@ class CallHandler:
         request = build_request(call, self.requests.allocate_id(), self._nodeid)
         state = self._context.get_participant().session.state
         needed = Requirement(get_min_protocol_for_type(request), "this request")
-        if state and (unmet := describe_unmet_requirement(needed, state)):
+        if state and (unmet := str(describe_unmet_requirement(needed, state))):
             reply(control.Failure(code="upgrade-needed", text=unmet))
             return
         self.requests.submit(request, lambda outcome: reply(self._build_request_answer(call, outcome)))

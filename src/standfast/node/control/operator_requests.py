@@ -75,7 +75,8 @@ class PendingRequests:
             self._dispatch(RequestAbandoned(request))
 
     def _fail_request_at_shutdown(self, request: str) -> None:
-        text = "the local daemon is shutting down, so the result of the request is unknown"
         self.deliver_outcome(
-            Outcome(request=request, asked_by=self._nodeid, code=Code.AGAIN, text=ReasonCode.TEXT(text=text))
+            Outcome(
+                request=request, asked_by=self._nodeid, code=Code.AGAIN, text=ReasonCode.DAEMON_STOPPING()
+            )
         )

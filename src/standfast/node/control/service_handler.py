@@ -250,7 +250,7 @@ class ServiceHandler:
             permanent=isinstance(call, control.OperatePermanently),
         )
         needed = Requirement(get_min_protocol_for_type(request), call.operation.value)
-        if state and (unmet := describe_unmet_requirement(needed, state)):
+        if state and (unmet := str(describe_unmet_requirement(needed, state))):
             reply(control.Failure(code="upgrade-needed", text=unmet))
             return None
         return request

@@ -16,7 +16,7 @@ from standfast.cluster.entry import ENTRY_BYTES_MAX, Entry, Request, Snapshot
 from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.replication.feature_level import describe_unsupported_config
 from standfast.cluster.replication.packed_entries import pack_entry
-from standfast.cluster.replication.replica import Session
+from standfast.cluster.replication.replica import Session, find_common_protocol
 from standfast.cluster.state import PROTOCOL_VERSION, ClusterState, ConfigRequest
 from standfast.conf.model import Cluster
 from standfast.engine.contract import Engine
@@ -129,7 +129,7 @@ class EffectExecutor:
         if isinstance(entry, Request):
             requester = self._call_handler.requests.get_requester(entry.request.id)
             entry = replace(entry, operator=requester.text, requester=requester)
-        payload = pack_entry(entry)
+        payload = pack_entry(entry, find_common_protocol(self._runtime.get_participant().session))
         if payload is not None and self._runtime.sender.enqueue(payload):
             return
         what = "no node can join" if isinstance(entry, Snapshot) else "it is dropped"

@@ -13,9 +13,9 @@ from standfast.wire.control.maintenance import (
     ChangeMaintenance,
     MaintenanceAction,
     MaintenancePlan,
-    describe_exit_obstacle,
     find_watchdog_caveat,
 )
+from standfast.wire.control.maintenance_exit import describe_exit_obstacle
 from standfast.wire.control.protocol import Acknowledged, Answer, Failure, GetStatus, Status
 from standfast.wire.legacy.warnings import decode_fields
 from standfast.wire.remedy_names import rename_commands
@@ -77,7 +77,7 @@ class LeaveMaintenance(Struct, frozen=True, kw_only=True):
 
     def accept(self, plan: MaintenancePlan, confirm: Callable[[str], bool] | None) -> None:
         """Raise StandfastError if the plan needs `force`, or if `confirm` is given and declines it."""
-        obstacle = rename_commands(describe_exit_obstacle(plan.differences, force=self.force))
+        obstacle = str(describe_exit_obstacle(plan.differences, force=self.force))
         if not obstacle and confirm is not None and not confirm("End maintenance mode?"):
             obstacle = "the plan was not confirmed; accept it with: standfast cluster maintenance off --yes"
         if obstacle:

@@ -103,7 +103,7 @@ def _find_start_obstacle(record: ServiceRecord, copies: CopySet) -> Reason:
     if record.pinned_to not in placement.online:
         return ReasonCode.COPY_NODE_OFFLINE()
     if copies.context.is_cluster_stopped:
-        return ReasonCode.TEXT(text="its node went down during a full stop; run: standfast cluster start")
+        return ReasonCode.OWNER_DOWN_IN_FULL_STOP()
     if not copies.is_full_without(record):
         return NO_REASON
     names = (

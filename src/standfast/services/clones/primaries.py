@@ -213,14 +213,14 @@ def _check_request(
     is_possible = isinstance(proposal, Start) and not obstacle
     if request.operation is Operation.ENABLE and request.target is None and not is_possible:
         # The promotion follows when a copy is eligible.
-        why = obstacle or f"no copy is eligible; see: standfast why {quote(record.name)}"
+        why = obstacle or ReasonCode.NO_ELIGIBLE_COPY(service=quote(record.name))
         return FinishOperation(
             service=record.name,
             generation=record.generation,
             state=ServiceState.STOPPED,
             request=request.id,
             code=Code.WARNING,
-            text=ReasonCode.TEXT(text=f"the role is enabled, but not promoted: {why}"),
+            text=ReasonCode.ROLE_NOT_PROMOTED(cause=why),
             because=ReasonCode.REQUESTED(operation=request.operation.value),
         )
     if obstacle:

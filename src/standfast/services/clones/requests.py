@@ -112,9 +112,10 @@ def refuse_partial_freeze(
     for other in copies.primaries if is_copy(record.name) else copies.records:
         if other.owner == record.owner and other.frozen == record.frozen != freezes:
             command = format_clusvcadm_command("-Z" if freezes else "-U", copies.name)
-            advice = f"{request.operation.value} the whole clone with: {command}"
-            text = f"{record.name} and {other.name} are the same server; {advice}"
-            return answer_request(request, Code.INVALID, ReasonCode.TEXT(text=text))
+            text = ReasonCode.SAME_SERVER(
+                service=record.name, name=other.name, operation=request.operation.value, command=command
+            )
+            return answer_request(request, Code.INVALID, text)
     return None
 
 
@@ -190,7 +191,7 @@ def _refuse(
     if request.operation is Operation.FREEZE:
         return None
     if frozen := next((record for record in affected if record.frozen), None):
-        return answer_request(request, Code.FROZEN, _attribute(frozen.name, "it is frozen"))
+        return answer_request(request, Code.FROZEN, _attribute(frozen.name, ReasonCode.IS_FROZEN()))
     if context.locked and request.operation in START_OPERATIONS:
         return answer_request(request, Code.AGAIN, ReasonCode.SERVICES_LOCKED())
     return None
@@ -221,8 +222,12 @@ def _iter_failures(request: ServiceRequest) -> Iterator[StepResult]:
     return (result for result in request.results if result.code not in (Code.SUCCESS, Code.RUNNING))
 
 
-def _attribute(instance: str, text: object) -> Reason:
-    return ReasonCode.TEXT(text=f"{instance}: {text}")
+def _attribute(instance: str, cause: Reason) -> Reason:
+    return ReasonCode.ABOUT_INSTANCE(service=instance, cause=cause)
+
+
+def _describe_result(result: StepResult) -> Reason:
+    return result.text or ReasonCode.TEXT(text=result.code.name.lower())
 
 
 def _summarize(request: ServiceRequest) -> Answer:
@@ -230,9 +235,7 @@ def _summarize(request: ServiceRequest) -> Answer:
     worst = min(_iter_failures(request), key=lambda result: result.code is Code.WARNING, default=None)
     if worst is None:
         return answer_request(request, Code.SUCCESS, NO_REASON)
-    return answer_request(
-        request, worst.code, _attribute(worst.service, worst.text or worst.code.name.lower())
-    )
+    return answer_request(request, worst.code, _attribute(worst.service, _describe_result(worst)))
 
 
 def _finish_enable(request: ServiceRequest, copies: CopySet, decide: Decide) -> Answer | None:
@@ -257,7 +260,7 @@ def _restart_next_copy(request: ServiceRequest, copies: CopySet, decide: Decide)
     has received the request restarts the server in place.
     """
     if failure := next(_iter_failures(request), None):
-        text = f"{failure.text or failure.code.name.lower()}; the remaining copies were not restarted"
+        text = ReasonCode.RESTARTS_ABANDONED(cause=_describe_result(failure))
         return answer_request(request, failure.code, _attribute(failure.service, text))
     if not copies.is_settled(decide):
         return None
@@ -269,20 +272,22 @@ def _restart_next_copy(request: ServiceRequest, copies: CopySet, decide: Decide)
         key=lambda copy: (not copy.may_change, copy.frozen or not copies.describe_stall(copy)),
     )
     if broken := next((copy for copy in copies.list_broken_copies() if copy.name in done), None):
-        effect = "; the remaining copies were not restarted" if remaining else ""
-        text = f"it failed after its restart: {broken.because}{effect}"
+        text = ReasonCode.FAILED_AFTER_RESTART(cause=broken.because)
+        text = ReasonCode.RESTARTS_ABANDONED(cause=text) if remaining else text
         return answer_request(request, Code.FAIL, _attribute(broken.name, text))
     restarted = [copy for copy in copies.started if copy.name in done]
     for copy in restarted if remaining else ():
         if fallback := copies.context.fallback_copies.get(copy.name):
-            text = f"{fallback}; the remaining copies were not restarted"
+            text = ReasonCode.RESTARTS_ABANDONED(cause=ReasonCode.TEXT(text=fallback))
             return answer_request(request, Code.FAIL, _attribute(copy.name, text))
     if lagging := copies.list_unserving_copies(restarted) + copies.list_lagging_standbys(
         restarted if remaining else ()
     ):
         if stalled := next(filter(copies.describe_stall, lagging), None):
             effect = ", so the remaining copies were not restarted" if remaining else ""
-            text = f"it does not {copies.recovery_verb}{effect}: {copies.describe_stall(stalled)}"
+            text = ReasonCode.TEXT(
+                text=f"it does not {copies.recovery_verb}{effect}: {copies.describe_stall(stalled)}"
+            )
             return answer_request(request, Code.FAIL, _attribute(stalled.name, text))
         return None
     if len(remaining) == 1 and remaining[0].name in copies.context.in_place_copies:
@@ -318,16 +323,18 @@ def _begin_relocation(request: ServiceRequest, copies: CopySet) -> AddSteps | An
     return _add_steps(request, (source, target), target.pinned_to)
 
 
-def _explain_unusable_target(copy: ServiceRecord, source: ServiceRecord, copies: CopySet) -> str:
-    """Return why a copy could not start once the source has stopped, or ""."""
+def _explain_unusable_target(copy: ServiceRecord, source: ServiceRecord, copies: CopySet) -> Reason:
+    """Return why a copy could not start once the source has stopped, or NO_REASON."""
     placement = copies.context.placement
     service, verdict = placement.services[copy.name], copies.evaluate(copy)
     if copy.state is not ServiceState.STOPPED or copy.frozen:
-        return f"it is {'frozen' if copy.frozen else copy.state.value}"
+        return ReasonCode.IS_FROZEN() if copy.frozen else ReasonCode.WRONG_STATE(state=copy.state.value)
     if copy.pinned_to in placement.drained:
-        return str(ReasonCode.OWNER_DRAINED())
+        return ReasonCode.OWNER_DRAINED()
     if verdict.score is Score.ILLEGAL:
-        return describe_verdict(service, verdict, lambda: compute_occupancy(placement))
+        return ReasonCode.TEXT(text=describe_verdict(service, verdict, lambda: compute_occupancy(placement)))
     if copy.may_run_on or copies.is_full_without(source):
-        return "a node has not confirmed that its copy is stopped"
-    return "" if is_dependency_met(service, placement) else str(explain_unmet_dependency(service, placement))
+        return ReasonCode.COPY_STOP_UNCONFIRMED()
+    return (
+        NO_REASON if is_dependency_met(service, placement) else explain_unmet_dependency(service, placement)
+    )

@@ -58,7 +58,7 @@ def explain_conflict(
             if other.name == name:
                 is_earlier = False
             elif _prevails(other, is_earlier=is_earlier) if is_running else _holds_resource(other, own):
-                return ReasonCode.TEXT(text=f"{other.name} holds its {conflict.resource}")
+                return ReasonCode.RESOURCE_HELD(service=other.name, resource=conflict.resource)
     return None
 
 

@@ -152,8 +152,8 @@ class Constraints:
         for copy in self._list_records(get_configured_name(name), Role.ANY) if is_primary(name) else ():
             node = copy.owner
             if copy.frozen and node is not None and node in nodes and not self._is_on(name, node):
-                text = f"{copy.name} is frozen; unfreeze it first with: {format_unfreeze_command(name)}"
-                refusals.setdefault(node, ReasonCode.TEXT(text=text))
+                reason = ReasonCode.COPY_FROZEN(service=copy.name, unfreeze=format_unfreeze_command(name))
+                refusals.setdefault(node, reason)
         return refusals
 
     def is_eligible(self, name: ServiceName, nodeid: NodeId) -> bool:

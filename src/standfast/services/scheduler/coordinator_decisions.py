@@ -191,7 +191,7 @@ def _decide_after_defect(
 ) -> tuple[ServiceProposal, ...]:
     """Fail the requests for a service that cannot be scheduled. Its removal proceeds without placement rules."""
     if head is not None:
-        because = ReasonCode.TEXT(text="an internal error prevents its scheduling; see: standfast status")
+        because = ReasonCode.SCHEDULING_DEFECT()
         return (Answer(request=head.id, code=Code.FAIL, text=because, because=because),)
     if record.name not in context.placement.services and record.debug_node is None:
         with DefectBoundary(f"scheduling {record.name}"):
@@ -283,7 +283,7 @@ def _end_debug_start(
         service=record.name,
         generation=record.generation,
         intent=Intent(goal=Goal.DISABLE, origin=nodeid, last_resort=True),
-        because=ReasonCode.TEXT(text="its debug-start has ended"),
+        because=ReasonCode.DEBUG_START_ENDED(),
         owner=nodeid,
     )
 

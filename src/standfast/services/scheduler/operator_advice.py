@@ -49,19 +49,17 @@ def explain_failed_service(
     """
     disable, enable = format_clusvcadm_command("-d", record.name), format_clusvcadm_command("-e", record.name)
     counts = [names.get(n, str(n)) for n in record.may_run_on if n not in lost or n == record.last_owner]
-    if record.because.code is ReasonCode.ON_FAIL_BLOCK:
-        left = f"it is left untouched on {', '.join(counts)}; stop it" if counts else "clear the block"
-        return ReasonCode.TEXT(text=f"{record.because}; {left} with: {disable}, then start it with: {enable}")
-    if record.failed_stop is not None:  # None while a member runs a release that does not recover it
-        result = _AFTER_FAILED_STOP.get(record.failed_stop.goal, "it is recovered")
+    cause, nodes = record.because, ", ".join(counts)
+    if cause.code is ReasonCode.ON_FAIL_BLOCK:
         if not counts:
-            return ReasonCode.TEXT(
-                text=f"it failed ({record.because}); {result} as soon as no node can be running it"
-            )
-        where = ", ".join(counts)
-        return ReasonCode.TEXT(
-            text=f"it failed on {where} ({record.because}), and may still run there; {result} after a reboot "
-            f"or fencing of {where}; or repeat the stop with: {disable}, then start it with: {enable}"
+            return ReasonCode.BLOCKED_AND_GONE(cause=cause, disable=disable, enable=enable)
+        return ReasonCode.BLOCKED_ON_NODES(cause=cause, nodes=nodes, disable=disable, enable=enable)
+    if record.failed_stop is not None:
+        goal = _AFTER_FAILED_STOP.get(record.failed_stop.goal, "it is recovered")
+        if not counts:
+            return ReasonCode.FAILED_STOP_GONE(cause=cause, goal=goal)
+        return ReasonCode.FAILED_STOP_ON_NODES(
+            cause=cause, goal=goal, nodes=nodes, disable=disable, enable=enable
         )
     if not counts:  # the node has since been fenced
         return ReasonCode.FAILED_AND_GONE(reason=record.because, disable=disable, enable=enable)
@@ -84,7 +82,7 @@ def explain_blocked_start(
     """
     if is_delayed_by_slow_agent(record):
         calls = ", ".join(f"{text} on {names.get(n, n)}" for n, text in record.delays)
-        return ReasonCode.TEXT(text=f"it may still be running, and waits for a slow agent: {calls}")
+        return ReasonCode.AWAITS_SLOW_AGENT(text=calls)
     is_left_over = record.state is ServiceState.DISABLED and not record.is_new
     if not is_left_over or not set(record.may_run_on).issubset(reachable):
         return ReasonCode.NOT_PROBED(nodes=_format_possible_hosts(record, names))

@@ -263,11 +263,7 @@ def explain_not_ready(verdict: NodeVerdict, context: PlacementContext) -> str:
 def _refuse_repeated_displacement(record: ServiceRecord, nodeid: NodeId, fit: Fit) -> Fit:
     if fit.refusal is not None or not fit.displaces or not has_failed_attempt(record, nodeid):
         return fit
-    text = (
-        "the service has failed there, and displaces no other service again until you run: "
-        f"{format_cleanup_command(record.name)}"
-    )
-    return Fit(ReasonCode.TEXT(text=text))
+    return Fit(ReasonCode.NO_FURTHER_DISPLACEMENT(cleanup=format_cleanup_command(record.name)))
 
 
 def explain_refusal(
@@ -333,8 +329,8 @@ def _check_successor(role: ServiceRecord, nodeid: NodeId) -> Reason | None:
     if not role.successors or nodeid in role.successors or nodeid in role.awaited_checks:
         return None
     if nodeid in role.stale_copies:
-        return ReasonCode.TEXT(text="the copy failed its replication check while the primary worked")
-    return ReasonCode.TEXT(text="the copy did not pass its replication check before the demotion")
+        return ReasonCode.COPY_WAS_STALE()
+    return ReasonCode.COPY_NOT_CHECKED()
 
 
 def check_promotion_score(score: int | None) -> Reason | None:
@@ -492,7 +488,7 @@ def explain_ranking(
         and fit.failed_checks != best.failed_checks
     ):
         is_less_healthy = fit.failed_checks > best.failed_checks
-        return explain_failed_check(service.name, fit, best, context) if is_less_healthy else ""
+        return str(explain_failed_check(service.name, fit, best, context)) if is_less_healthy else ""
     if worse.score and (len(worse.not_ready), worse.is_impaired) > (
         len(better.not_ready),
         better.is_impaired,
@@ -517,9 +513,9 @@ def explain_ranking(
     return ""
 
 
-def explain_failed_check(name: ServiceName, there: Fit, other: Fit, context: PlacementContext) -> str:
+def explain_failed_check(name: ServiceName, there: Fit, other: Fit, context: PlacementContext) -> Reason:
     """Return which tracked health check fails on a node, given that one does."""
-    return f"health check {make_constraints(context).name_failed_check(name, there, other)} fails there"
+    return ReasonCode.HEALTH_CHECK_FAILS(name=make_constraints(context).name_failed_check(name, there, other))
 
 
 def explain_harm(there: Fit, here: Fit) -> str:
@@ -551,7 +547,7 @@ def explain_failing_target(
     here, there = evaluate_nodes(service, record, context, (record.owner, target))
     if not here.score or there.fit.failed_checks <= here.fit.failed_checks:
         return None
-    reason = ReasonCode.TEXT(text=explain_failed_check(service.name, there.fit, here.fit, context))
+    reason = explain_failed_check(service.name, there.fit, here.fit, context)
     return ReasonCode.TARGET_REFUSED(node=context.names.get(target, target), reason=reason)
 
 

@@ -63,7 +63,7 @@ def propose_check_failover(
     if not usable:
         return None
     best = min(usable, key=lambda verdict: verdict.sort_key)
-    failure = ReasonCode.TEXT(text=explain_failed_check(record.name, here.fit, best.fit, placement))
+    failure = explain_failed_check(record.name, here.fit, best.fit, placement)
     because = ReasonCode.MUST_LEAVE(node=placement.names[owner], reason=failure)
     intent = Intent(goal=Goal.FAILBACK, target=best.nodeid, origin=owner)
     return propose_move(record, service, intent, because, context)

@@ -25,19 +25,17 @@ def decide_stop_confirmation(
     for nodeid in hosts:
         node = names.get(nodeid, str(nodeid))
         if nodeid not in reachable:
-            text = (
-                f"{node} is not an active member; if it is powered off, run: standfast fence confirm {node}"
-            )
-            return answer_request(request, Code.NODE_DEAD, ReasonCode.TEXT(text=text))
+            return answer_request(request, Code.NODE_DEAD, ReasonCode.HOST_INACTIVE(node=node))
         if is_left_untouched(record, nodeid) or record.debug_node == nodeid:
             command = format_service_command(
                 "disable" if record.debug_node == nodeid else "cleanup", record.name
             )
-            text = f"the cluster has not tried to stop it on {node}; stop it with: {command}"
-            return answer_request(request, Code.INVALID, ReasonCode.TEXT(text=text))
+            return answer_request(
+                request, Code.INVALID, ReasonCode.STOP_NOT_TRIED(node=node, command=command)
+            )
     if record.is_new or record.state not in (ServiceState.FAILED, ServiceState.DISABLED):
         return answer_request(request, Code.AGAIN, explain_blocked_start(record, names, reachable))
     if set(hosts).issubset(record.confirmed_stopped):
         return None
-    because = ReasonCode.TEXT(text="an operator confirmed that it no longer runs there")
+    because = ReasonCode.STOP_CONFIRMED()
     return ConfirmStop(service=record.name, generation=record.generation, nodes=hosts, because=because)

@@ -217,17 +217,10 @@ def _explain_no_candidate(
     if context.locked:
         return ReasonCode.SERVICES_LOCKED()
     if intent.tried and would_move_leader(record, intent.tried[-1], context):
-        return ReasonCode.TEXT(
-            text=f"{record.because}; it starts again once its leader has moved to another node"
-        )
+        return ReasonCode.AWAITS_LEADER_MOVE(cause=record.because)
     if intent.tried and record.is_unproven and _would_move_if_proven(record, intent.tried[-1], context):
-        command = (
-            f"standfast service cleanup {quote(get_configured_name(record.name).removeprefix('service:'))}"
-        )
-        return ReasonCode.TEXT(
-            text=f"{record.because}; it has never started with this definition, so its leader stays; "
-            f"correct the definition, or let the leader move with: {command}"
-        )
+        name = quote(get_configured_name(record.name).removeprefix("service:"))
+        return ReasonCode.UNPROVEN_FOLLOWER(cause=record.because, service=name)
     if intent.tried:
         names = ", ".join(placement.names.get(n, str(n)) for n in intent.tried)
         if record.because.code is ReasonCode.START_FAILED:

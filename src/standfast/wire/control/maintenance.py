@@ -89,19 +89,6 @@ def describe_omitted_node(name: str) -> str:
     )
 
 
-def describe_exit_obstacle(differences: tuple[Difference, ...], *, force: bool) -> str:
-    """Return why these differences keep the cluster in maintenance mode, or ""."""
-    for difference in differences:
-        if difference.kind is DifferenceKind.CONFLICT:
-            return f"{difference.subject} {difference.text}"
-    for difference in () if force else differences:
-        if difference.kind is DifferenceKind.ABSENT:
-            return f"{difference.subject} could not be probed; run standfast up there, or have it fenced with --force"
-        if difference.kind is DifferenceKind.DUPLICATE:
-            return f"{difference.subject} runs on several nodes; stop it on all but one, or accept the plan with --force"
-    return ""
-
-
 def find_watchdog_caveat(storage: Iterable[NodeStorage]) -> WarningFields | None:
     """Return what maintenance mode cannot promise if the storage reports show that the nodes fence themselves."""
     kinds = {item.kind for report in storage for item in report.items}

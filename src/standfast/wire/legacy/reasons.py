@@ -1,4 +1,5 @@
-"""The sentences that stand for reason codes in the files of the earliest releases. A new code needs none.
+"""The sentences that stand for reason codes in the files of the earliest releases. They are also the codes of the
+previous release, so a new code gets none.
 
 Never reword or reorder them: the previous release sends them too, while a node joins. The first match wins.
 """

@@ -252,8 +252,8 @@ class DlmSubsystem:
             )
             due_s = {nodeid: due_s.get(nodeid, now_s + WITHDRAWAL_S_MAX) for nodeid in points}
             for nodeid, point in points.items():
-                text = f"it did not release its locks after GFS2 had withdrawn from {point}"
-                if now_s >= due_s[nodeid] and self._fence_lock_holder(nodeid, ReasonCode.TEXT(text=text)):
+                because = ReasonCode.LOCKS_NOT_RELEASED(path=point)
+                if now_s >= due_s[nodeid] and self._fence_lock_holder(nodeid, because):
                     due_s = {other: max(due, now_s + WITHDRAWAL_S_MAX) for other, due in due_s.items()}
                     due_s[nodeid] = now_s + FENCE_RETRY_S
 
