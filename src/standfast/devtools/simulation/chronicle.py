@@ -164,6 +164,7 @@ class ClientReachability(Struct, frozen=True):
 
     at_ms: int
     nodes: tuple[NodeId, ...]
+    fencing_ms: int = 0  # the longest time that the site's fence devices take
 
 
 class ClockChanged(Struct, frozen=True):

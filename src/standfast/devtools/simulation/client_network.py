@@ -1,6 +1,6 @@
 """The client network of a two-node cluster: one switch per machine, and a router on one of them.
 
-Links, switches and the router fail independently. Corosync uses the same network.
+Links, switches and the router fail independently. Corosync uses the same network, and can also fail alone.
 """
 
 from msgspec import Struct
@@ -10,6 +10,8 @@ from standfast.devtools.simulation.timeline import Timeline
 from standfast.fencing.two_node_race import Connectivity, RouterStatus
 from standfast.ids import NodeId
 
+BMC_TIMEOUT_MS = 20_000  # until an agent gives up on a BMC without power
+
 
 class NetworkTopology(Struct, frozen=True, kw_only=True):
     """The network topology. `router` is the node whose switch has the router; if None, clients use both
@@ -17,11 +19,16 @@ class NetworkTopology(Struct, frozen=True, kw_only=True):
 
     `is_shared`: the router is on both switches, so both machines can reach it without reaching each other.
     `in_band`: fence devices are on this network, next to the router.
+    `cut_ms`: for each machine, the time from the command to its fence device until the power is cut.
+    `bmc_dies`: a machine's BMC loses power with it, and a second method follows after BMC_TIMEOUT_MS.
     """
 
     router: NodeId | None = None
     is_shared: bool = False
     in_band: bool = False
+    cut_ms: tuple[int, int] = (300, 300)
+    bmc_dies: bool = False
+    has_virtual_ips: bool = True
 
 
 class ClientNetwork:
@@ -65,6 +72,11 @@ class ClientNetwork:
         """Whether a machine reaches the router, and clients behind it the machine."""
         return self._time.now_ms >= self._router_off_until and self._reaches_router_switch(nodeid)
 
+    def connects(self, first: NodeId, other: NodeId) -> bool:
+        """Whether the two machines reach each other on this network, even if corosync's traffic does not pass."""
+        is_unplugged = self._is_unplugged(first) or self._is_unplugged(other)
+        return self.wires is not None and not is_unplugged and self._time.now_ms >= self._apart_until
+
     def reaches_fence_devices(self, nodeid: NodeId) -> bool:
         """Whether a machine reaches the fence devices."""
         return self.wires is None or not self.wires.in_band or self._reaches_router_switch(nodeid)
@@ -107,7 +119,8 @@ class ClientNetwork:
         def note() -> None:
             if self.wires is not None:
                 reached = tuple(n for n in self._nodes if self._is_reachable_by_clients(n))
-                self._chronicle.append(ClientReachability(self._time.now_ms, reached))
+                fencing_ms = max(self.wires.cut_ms) + BMC_TIMEOUT_MS * self.wires.bmc_dies
+                self._chronicle.append(ClientReachability(self._time.now_ms, reached, fencing_ms))
 
         self._time.call_in(0, note)
         self._time.call_in(ms, note)

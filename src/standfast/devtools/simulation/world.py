@@ -43,7 +43,7 @@ from standfast.devtools.simulation.fencing.device_behaviour import SimulatedFenc
 from standfast.devtools.simulation.fencing.device_checks import DeviceChecks
 from standfast.devtools.simulation.fencing.device_wiring import MISLEADING
 from standfast.devtools.simulation.fencing.fence_races import FenceRaces
-from standfast.devtools.simulation.fencing.fences import LAG_MS, FenceAgents
+from standfast.devtools.simulation.fencing.fences import FenceAgents
 from standfast.devtools.simulation.fencing.power_probes import PowerProbes
 from standfast.devtools.simulation.fencing.self_fencing import SimulatedSelfFencing
 from standfast.devtools.simulation.idleness import IdleObserver
@@ -168,7 +168,7 @@ class World:
         self.operators = Operators(self.time, self.chronicle, self.counts)
         self.clients = ClientNetwork(scenario.wires, ids, self.time, self.chronicle)
         self.fences.has_device = scenario.has_fence_device
-        self.fences.lag_ms = 0 if scenario.wires is None else LAG_MS
+        self.fences.site = scenario.wires
         self.self_fencing: SimulatedSelfFencing | None = (
             None if scenario.fence_disks is None else SimulatedSelfFencing(self)
         )

@@ -104,7 +104,8 @@ class FenceRaces:
             self._fencing.begin(machine, daemon, attempt, victim)
             return
         was_heard = record.incarnation is not None
-        hears = self._links.are_connected(machine.nodeid, victim.nodeid)
+        pair = (machine.nodeid, victim.nodeid)
+        hears = self._links.are_connected(*pair) or self._clients.connects(*pair)
         seen = self._clients.get_network_view(
             machine.nodeid,
             hears=hears,

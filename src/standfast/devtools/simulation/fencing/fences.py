@@ -8,6 +8,7 @@ from collections.abc import Callable
 from standfast.cluster.participant_events import FenceAttemptEnded
 from standfast.devtools.simulation.agents import Feed, See
 from standfast.devtools.simulation.chronicle import FenceBegan, FenceEnded, Step
+from standfast.devtools.simulation.client_network import BMC_TIMEOUT_MS, NetworkTopology
 from standfast.devtools.simulation.faults.fault import Moment
 from standfast.devtools.simulation.machine import Daemon, Machine
 from standfast.devtools.simulation.timeline import Timeline, derive_rng
@@ -16,7 +17,6 @@ from standfast.fencing.domain import AttemptId
 FENCE_MS = (20, 600)
 SLOW_MS = 20_000  # maximum extra delay of a slow agent
 OFF_MS = (200, 20_000)  # from off to on again
-LAG_MS = 300  # from a BMC command to power-off
 STUBBORN = 40  # percentage of abandoned agents that still complete their action
 
 
@@ -46,7 +46,7 @@ class FenceAgents:
         self.fails = 0
         self.slow = 0
         self.lies = 0
-        self.lag_ms = 0  # from the device command to power-off, even if the sender fails meanwhile
+        self.site: NetworkTopology | None = None  # None: the devices act at once
 
     def begin(self, machine: Machine, daemon: Daemon, attempt: AttemptId, victim: Machine) -> None:
         """Run the agents of one attempt."""
@@ -59,6 +59,10 @@ class FenceAgents:
             ms += rng.randint(0, SLOW_MS)
         off_ms = rng.randint(*OFF_MS)
         boots = machine.boots
+        # A device that has its command cuts the power, even if the sender fails meanwhile.
+        cut_ms = self.site.cut_ms[victim.nodeid - 1] if self.site and victim.powered else 0
+        if self.site and self.site.bmc_dies and not victim.powered:
+            ms += BMC_TIMEOUT_MS
         daemon.attempts.add(attempt)
         self._counts["fencing: begun"] += 1
         self._time.log_line(f"{machine.name} fences {victim.name}, attempt {attempt[2]}")
@@ -67,7 +71,7 @@ class FenceAgents:
         def told() -> None:
             is_there = machine.powered and machine.boots == boots and machine.frozen_since is None
             if is_there and works and machine.daemon is daemon and attempt in daemon.attempts:
-                self._time.call_in(self.lag_ms, lambda: self._power_cycle(victim, off_ms))
+                self._time.call_in(cut_ms, lambda: self._power_cycle(victim, off_ms))
 
         def ends() -> None:
             if not machine.powered or machine.boots != boots or machine.defer_if_frozen(ends):
@@ -84,9 +88,9 @@ class FenceAgents:
             self._chronicle.append(FenceEnded(self._time.now_ms, machine.nodeid, victim.nodeid, fenced))
             self._feed(machine, daemon.incarnation, FenceAttemptEnded(attempt, fenced, "simulated"))
 
-        if self.lag_ms:
-            self._time.call_in(max(0, ms - self.lag_ms), told)
-        self._time.call_in(ms, ends)
+        if cut_ms:
+            self._time.call_in(ms, told)
+        self._time.call_in(ms + cut_ms, ends)
 
     def _power_cycle(self, victim: Machine, off_ms: int) -> None:
         """Power a machine off temporarily."""

@@ -70,6 +70,7 @@ RULES = (
     foreign_nodes.check_only_foreign_nodes_refused,
     daemon_restarts.check_restart_is_harmless,
     clients.check_reachable_node_wins,
+    clients.check_survivor_keeps_power,
 )
 INSTANCE_RULES = (
     clones.InstanceCount,
