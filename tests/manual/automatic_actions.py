@@ -11,6 +11,7 @@ from standfast.agents.network import ip
 from standfast.agents.postgresql import liveness as postgresql
 from standfast.agents.postgresql import progress, standby
 from standfast.agents.storage import hung_disk
+from standfast.cluster.fencing.fence_race import HEAD_START_MS
 from standfast.cluster.services import stop_retries
 from standfast.cluster.state import GRACE_MS
 from standfast.cluster.store.fencing_limit import RECOVERED_AFTER_S
@@ -214,6 +215,12 @@ def _list_fencings() -> Iterator[Row]:
         fence,
         f"{(TURNS_MISSED_MAX + 1) / BEATS_PER_TOKEN:g} token timeouts",
         "token",
+    )
+    yield (
+        "The preferred one of two nodes is lost, and not reported as off",
+        fence,
+        f"{HEAD_START_MS / 1000:g} s more",
+        "delay",
     )
     yield "A daemon has exited", fence, f"{GRACE_MS / 1000:g} s", ""
     yield (

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from standfast.agents.network import ip
 from standfast.agents.postgresql import progress
+from standfast.cluster.fencing.fence_race import HEAD_START_MS
 from standfast.cluster.services import stop_retries
 from standfast.cluster.state import GRACE_MS
 from standfast.cluster.store.fencing_limit import RECOVERED_AFTER_S
@@ -107,6 +108,7 @@ def list_quotable_timers() -> Iterator[tuple[str, str, float]]:
         "lost link": ip.LINK_LOSS_S,
         "address lifetime": lifetimes.LIFETIME_S_MIN,
         "exited daemon": GRACE_MS / 1000,
+        "head start": HEAD_START_MS / 1000,
         "post_join_delay": trio_s,
         "post_join_delay with two nodes": pair_s,
         "hung daemon with a watchdog": watchdog.TIMEOUT_S,

@@ -7,8 +7,6 @@ is reachable immediately, but corosync needs time to find the peer.
 # Time that corosync may need to find the peer, in token timeouts; a link is up only after several pings.
 TOKENS = 1.5
 LISTEN_S_MIN = 3.0
-# Extra wait for the node that fences second, because nodes that start together are not exactly in step.
-SECOND_S = 3.0
 SLACK_S = 3.0  # a response this much slower than usual may have waited for the link to recover
 
 

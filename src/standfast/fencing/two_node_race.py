@@ -1,7 +1,6 @@
-"""Resolves the fence race after a split-brain in a two-node cluster: which node fences the other, and when.
+"""What a node observes, stores and decides in the fence race of a two-node cluster.
 
-The node that clients can reach wins, and a node waits only as long as a live peer would need to fence first. Each
-node decides from its own current observations. See the table in docs/operate/fencing.md.
+cluster/fencing/fence_race.py makes the decision.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -16,20 +15,8 @@ from standfast.ids import NodeId
 from standfast.wire.client_reachability import NetworkProbe
 from standfast.wire.health import Remedy
 
-# Fraction of the token timeout by which the nodes' failure detection may differ, since one of them holds the token.
-DETECTION_SKEW_RATIO = 0.2
-# Margin by which `APART` exceeds the hold time that corosync derives from its default token.
-HOLD_MARGIN_MS = 40
-NETWORK_PROBE_MS = 50  # time that the first node spends probing the network before it fences
-UNMEASURED_DEVICE_DELAY_MS = (
-    3_000  # the peer's head start if the device cannot be queried, so that its latency is unknown
-)
-RESPONSE_MS_MAX = 3_000  # the part of a device's response time that passes before the second node queries it
-# The peer's head start if its machine responds: it will probably fence, and the device may be slow.
-LIVE_PEER_DELAY_MS = 3_000
-# How often a node may fence a peer that it has not seen since, only to be powered off itself soon afterwards.
-TRIES_WHEN_ISOLATED = 1
-TRIES_WHEN_CONNECTED = 3  # the corresponding limit for a node that can reach its router or the peer's machine
+# A node stores the loss of its peer when it notices it. The first node leaves it that time before it cuts the power.
+RECORD_MS = 1_000
 
 
 class RouterStatus(StrEnum):
@@ -45,47 +32,49 @@ class Connectivity(Struct, frozen=True, kw_only=True):
     """A node's observations of the client network and of its peer.
 
     `other_answers` says whether the peer responds on that network, and is None if it has no address there to probe.
-    `other_is_off` means that the peer's fence device reports it as off.
+    `other_is_off` means that the peer's fence device reports it as off. `other_may_serve` is probed only by a node
+    that has just started: the peer answers for a virtual IP, or at all unless `are_all_observable`.
     """
 
     has_link: bool = True
     router: RouterStatus = RouterStatus.NONE
     other_answers: bool | None = None
     other_is_off: bool = False
+    other_may_serve: bool = False
 
 
 class RaceHistory(Struct, frozen=True, kw_only=True):
     """Fence race history that survives a power loss and is kept until the peer is seen again.
 
-    `tries` counts how often this node lost the peer, or fenced it without seeing it, and was powered off soon
-    afterwards. `preferred` says whether this node ran more services when it lost the peer, and is None if they have
-    not met since. `router` is the address of a router that has responded. `is_stopping` means that this node took
-    part in a full stop and has not seen its end.
+    `tries` is not 0 while a race is open: this node has lost its peer or started without it, and the peer may have
+    won. `preferred` says whether this node had priority when it lost the peer, and is None if they have not met since.
+    `router` is the address of a router that has responded. `is_stopping` means that this node took part in a full stop
+    and has not seen its end. `settled_boot` is the boot in which this node has met or fenced its peer, and not left since.
     """
 
     tries: int = 0
     preferred: bool | None = None
     router: str = ""
     is_stopping: bool = False
+    settled_boot: str = ""
 
 
 class RaceAction(StrEnum):
     """The action that a node takes against an unreachable peer."""
 
     FENCE = "fence"
-    FENCE_SECOND = "fence second"  # after giving the peer time to fence first
     STAND_BACK = "stand back"
 
 
 class RaceDecision(Struct, frozen=True):
     """The action chosen in a fence race and its reason, phrased to follow the node's name in a sentence.
 
-    `lead_ms_min` is the minimum delay for the node that fences second. `remedy` ends a deferral.
+    `head_start_ms` is the time in which the peer may fence first. `remedy` ends a deferral.
     """
 
     stance: RaceAction
     because: str
-    lead_ms_min: int = 0
+    head_start_ms: int = 0
     remedy: Remedy | None = None
     deferral: str = ""  # as in `Victim`
 
@@ -100,34 +89,6 @@ class RaceDecision(Struct, frozen=True):
 
 
 PEER_IS_OFF = RaceDecision(RaceAction.FENCE, "finds its peer powered off")
-
-
-def decide_fence_race(
-    seen: Connectivity, *, preferred: bool, was_heard: bool, tries: int = 0, has_delay: bool = False
-) -> RaceDecision:
-    """Decide whether to fence an unreachable peer now, fence it after a delay, or defer fencing.
-
-    `preferred` makes this node fence first if nothing else decides. `was_heard` means that the peer was seen since
-    this daemon started; otherwise `tries` applies (see `RaceHistory`). `has_delay` means that a fence device has a
-    configured `delay`, which then determines the node that waits.
-    """
-    if seen.other_is_off:
-        return PEER_IS_OFF
-    if isolation := describe_isolation(seen):
-        return RaceDecision(RaceAction.STAND_BACK, isolation)
-    if not was_heard and tries >= get_attempt_limit(seen, preferred=preferred):
-        return RaceDecision(
-            RaceAction.STAND_BACK, "was powered off after its last attempt, so its peer is alive"
-        )
-    if preferred or has_delay:
-        return RaceDecision(RaceAction.FENCE, "fences first")
-    if seen.other_answers:
-        return RaceDecision(
-            RaceAction.FENCE_SECOND,
-            "gives its peer a head start because that machine responds",
-            LIVE_PEER_DELAY_MS,
-        )
-    return RaceDecision(RaceAction.FENCE_SECOND, "gives its peer a head start in case it is alive")
 
 
 def describe_isolation(seen: Connectivity) -> str:
@@ -161,47 +122,27 @@ def has_lost_service_network(
 
     That is the effect of `ifdown`. A node that never had such an address has lost nothing.
     """
-
-    def select_local(addresses: Iterable[str], probes: Iterable[NetworkProbe]) -> list[str]:
-        networks = [ip_network(network) for probe in probes for network in probe.networks or ()]
-        return [
-            address for address in addresses if any(ip_address(address) in network for network in networks)
-        ]
-
     probes = (*earlier, now)
-    needed = select_local(services, probes) or select_local(
+    needed = _select_local(services, probes) or _select_local(
         (probe.router for probe in probes if probe.router), probes
     )
-    return now.networks is not None and bool(needed) and not select_local(needed, (now,))
+    return now.networks is not None and bool(needed) and not _select_local(needed, (now,))
 
 
-def get_attempt_limit(seen: Connectivity, *, preferred: bool) -> int:
-    """Return the number of tries after which a node waits for its peer; it is higher for a node with connectivity.
+def are_all_observable(services: Collection[Collection[str]], probe: NetworkProbe) -> bool:
+    """Return True if there are services, and each has a virtual IP in a network that the probe has reached.
 
-    The two nodes get different limits, so that one of them always survives a fence loop.
+    `services` lists the virtual IPs of each. If none of them answers, the peer serves nothing, even if its machine is up.
     """
-    reaches = seen.router is RouterStatus.ANSWERS or seen.other_answers is True
-    return (TRIES_WHEN_CONNECTED if reaches else TRIES_WHEN_ISOLATED) + preferred
+    if probe.other_answers is None or not services:
+        return False
+    return all(_select_local(addresses, (probe,)) for addresses in services)
 
 
-def compute_head_start_ms(token_ms: int, ask_ms: int | None, hold_ms: int | None = None) -> int:
-    """Return how much longer the second node waits than the first, counted from when it detects the loss.
-
-    Both nodes then take the same steps. `ask_ms` is the device's response time, by which one node may be slower
-    than the other, or None if unknown. `hold_ms` is corosync's hold time if that is not derived from the token.
-    At most RESPONSE_MS_MAX of the response time counts; see `compute_extra_head_start_ms` for the rest.
-    """
-    apart_ms = int(DETECTION_SKEW_RATIO * token_ms) if hold_ms is None else hold_ms + HOLD_MARGIN_MS
-    return (
-        UNMEASURED_DEVICE_DELAY_MS
-        if ask_ms is None
-        else apart_ms + NETWORK_PROBE_MS + min(ask_ms, RESPONSE_MS_MAX)
-    )
-
-
-def compute_extra_head_start_ms(ask_ms: int | None) -> int:
-    """Return the rest of a slow device's response time, which only a peer that is not reported as off gets."""
-    return max(0, (ask_ms or 0) - RESPONSE_MS_MAX)
+def _select_local(addresses: Iterable[str], probes: Iterable[NetworkProbe]) -> list[str]:
+    """Return the addresses that lie in a network of this machine, according to any of the probes."""
+    networks = [ip_network(network) for probe in probes for network in probe.networks or ()]
+    return [address for address in addresses if any(ip_address(address) in network for network in networks)]
 
 
 def wins_tiebreak(me: NodeId, other: NodeId, owned: Mapping[NodeId, int]) -> bool:

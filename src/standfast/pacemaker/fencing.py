@@ -294,7 +294,7 @@ def _translate_option(draft: Draft, device: _Device, setting: Setting) -> None:
             device.delays |= dict.fromkeys(hosts, round_up_to_seconds(delay_ms))
     elif name == "pcmk_delay_max":
         log.add_difference(
-            setting.source, "there is no random delay; in a fence race, one node gets a short head start"
+            setting.source, "there is no random delay; in a fence race, one node gets a head start"
         )
     elif name.startswith("pcmk_") or name in {"action", "priority"}:
         log.add_difference(

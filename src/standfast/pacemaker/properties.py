@@ -44,7 +44,7 @@ _DIFFERENCES: dict[tuple[str, ...], tuple[object, str]] = {
     ),
     ("priority-fencing-delay",): (
         "0",
-        "the node with more primaries, then more services, gets a short head start",
+        "the node with more primaries, then more services, gets a head start",
     ),
 }
 """For each option, the value that matches Standfast's behavior, and that behavior."""

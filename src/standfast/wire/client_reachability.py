@@ -9,12 +9,14 @@ class LookAround(Struct, frozen=True, kw_only=True):
     """A probe request: `services` are the service addresses whose link is checked, `others` the peer's addresses.
 
     If `others` is empty, only the router is probed, which responds immediately. With `listen_ms`, the probe also waits
-    that long for a packet of another machine on the links of the services.
+    that long for a packet of another machine on the links of the services. `others` are probed on the link to the
+    router, or with `on_all_links` on every link.
     """
 
     services: tuple[str, ...] = ()
     others: tuple[str, ...] = ()
     listen_ms: int = 0
+    on_all_links: bool = False
 
 
 class Surroundings(Struct, frozen=True, kw_only=True):

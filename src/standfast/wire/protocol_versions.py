@@ -12,6 +12,7 @@ CLUSTER_TOO_OLD = (
     f"nodes through each release up to {PREVIOUS_RELEASE}, or stop the cluster with: standfast cluster stop"
 )
 
+HEAD_START_SINCE = 8  # the second node of a fence race waits until a slow device has cut the power
 SAFE_DEFAULTS_SINCE = 8  # blocked stops are fenced, hangs are recovered, and second instances are stopped
 METHOD_DRILLS_SINCE = 8  # a drill tests a chosen fence method, and its result is stored
 ORDERLY_QUORUM_END_SINCE = 8  # all services stop before the departure that ends the quorum

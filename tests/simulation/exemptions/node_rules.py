@@ -510,6 +510,6 @@ def outage_outside_the_partitions(case):
         .then(action)
         .start(WEB, 1)
         .stop(WEB, 1)
-        .wait(6_001)
+        .wait(16_001)
         .end()
     )

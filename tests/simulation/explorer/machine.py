@@ -10,12 +10,11 @@ from tests.simulation.explorer.clusters import (
     list_resources,
 )
 
-from standfast.cluster.fencing.fence_race_history import FenceRaceHistories
+from standfast.cluster.fencing.fence_race_history import FenceRaceHistories, resume_history
 from standfast.cluster.state import ClusterState
 from standfast.cluster.tests.story_machine import Machine
 from standfast.cluster.tests.story_world import state_of
 from standfast.conf.model import Cluster
-from standfast.fencing.two_node_race import RaceHistory
 from standfast.ids import NodeId
 from standfast.wire.replica_agent import Branch, ReplicaOrder
 
@@ -35,7 +34,7 @@ class ExploredMachine(Machine):
         super().__init__(nodeid, disk)
         self.copy = f"copy:db@{self.name}"
         self.known_disk = disk  # its configuration when it was last in a cluster with another node
-        self.race = FenceRaceHistories(RaceHistory(), RaceHistory())
+        self.race = FenceRaceHistories()
         self.data_id = f"data{nodeid}"
         self.log: tuple[int, ...] = (0,) if nodeid == 1 else ()  # the numbers of its database's writes
         self.branches = (Branch("first", 0),) if nodeid == 1 else ()
@@ -67,7 +66,7 @@ class ExploredMachine(Machine):
         super().begin()
         self.documents = {}  # hashing a configuration would slow down each copy of the world
         self.is_powered = True
-        self.race = FenceRaceHistories(self.race.now, self.race.now)
+        self.race = resume_history(self.race.now, is_diskless=False)
 
     def end(self) -> None:
         super().end()

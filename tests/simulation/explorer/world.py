@@ -16,6 +16,7 @@ from standfast.cluster.explanation.lone_node_status import describe_pending_offe
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.fencing import fence_race_history as history
 from standfast.cluster.fencing.fence_deferral import find_fence_deferral
+from standfast.cluster.fencing.fence_race import decide_fence_race
 from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.maintenance.local_mode import can_detach
@@ -33,7 +34,7 @@ from standfast.cluster.tests.story_machine import Clock
 from standfast.cluster.tests.story_network import Line, StoryNetwork
 from standfast.cluster.tests.story_world import StoryWorld
 from standfast.engine.votequorum_info import VoteCount
-from standfast.fencing.two_node_race import Connectivity, RaceAction, RaceDecision, decide_fence_race
+from standfast.fencing.two_node_race import Connectivity, RaceAction, RaceDecision
 from standfast.membership.view import DepartureReason
 from standfast.node.control.local_status import add_quorum_device_votes
 from standfast.services.state.proposal import ServiceRequest
@@ -249,7 +250,7 @@ class ExploredWorld(StoryWorld):
         races = [(self._decide_race(m), m) for m in self.machines.values() if m.attempts]
         if not races:
             return False
-        decision, machine = min(races, key=lambda race: race[0].stance is RaceAction.FENCE_SECOND)
+        decision, machine = min(races, key=lambda race: race[0].head_start_ms)
         attempt = machine.attempts[0]
         if decision.stance is RaceAction.STAND_BACK:
             text = decision.describe_deferral(machine.name, self.machines[attempt[0]].name)
@@ -262,8 +263,6 @@ class ExploredWorld(StoryWorld):
             failure = self.run_fence_device(machine, self.machines[attempt[0]])
             if not failure:
                 self.fencings.append(snapshots)
-            if self.layout == "two" and machine.state.fence.victim(attempt[0]).incarnation is None:
-                machine.race = history.record_startup_fence_attempt(machine.race)
             if attempt in machine.attempts:  # its own lease may have expired during the wait
                 machine.attempts.remove(attempt)
                 machine.waiting.append(FenceAttemptEnded(attempt, not failure, failure or "fenced"))
@@ -296,15 +295,9 @@ class ExploredWorld(StoryWorld):
             return deferral
         if self.layout != "two":
             return RaceDecision(RaceAction.FENCE, "has quorum")
-        preferred = machine.race.now.preferred
-        if preferred is None:
-            preferred = history.has_fence_priority(state, machine.nodeid, peer.nodeid)
-        return decide_fence_race(
-            Connectivity(other_answers=peer.is_powered, other_is_off=is_off),
-            preferred=preferred,
-            was_heard=state.fence.victim(peer.nodeid).incarnation is not None,
-            tries=machine.race.before.tries,
-        )
+        may_serve = peer.is_powered and bool(peer.active)
+        seen = Connectivity(other_answers=peer.is_powered, other_is_off=is_off, other_may_serve=may_serve)
+        return decide_fence_race(state, machine.nodeid, state.fence.victim(peer.nodeid), machine.race, seen)
 
     def _act(self, machine: ExploredMachine, effect) -> None:
         if self.leases and isinstance(effect, Leave | TerminateNode | ExitAfterRejection):

@@ -23,7 +23,7 @@ from standfast.agents.network.neighbours import link_of
 from standfast.decoding import from_json
 from standfast.wire.client_reachability import BYTES_MAX, LookAround, Surroundings
 
-ADDRESSES_MAX = 8  # limit on peer addresses, which are probed in parallel
+ADDRESSES_MAX = 32  # limit on peer addresses, which are probed in parallel
 ROUNDS = 2  # probes per address
 
 _ALL_PROTOCOLS, _IPV4, _ARP, _IPV6 = 0x0003, 0x0800, 0x0806, 0x86DD
@@ -54,7 +54,10 @@ def probe_reachability(request: LookAround) -> Surroundings:
     serving = _find_service_interfaces(known, request.services) or (() if way is None else (way,))
     if serving and not any(each.has_link for each in serving):
         return Surroundings(has_link=False, router="" if gateway is None else str(gateway))
-    asked = _select_peer_addresses(known, request.others, serving if way is None else (way,))
+    near = serving if way is None else (way,)
+    if getattr(request, "on_all_links", False):  # the records of earlier releases lack it
+        near = tuple(known)
+    asked = _select_peer_addresses(known, request.others, near)
     wanted = asked if gateway is None or way is None else ((way, gateway), *asked)
     found = _probe_addresses(wanted)
     router = None if gateway is None else found.get(gateway)

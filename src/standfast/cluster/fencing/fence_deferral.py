@@ -29,6 +29,8 @@ class _Cause(StrEnum):
     LOCKED = "can start nothing while services are locked"
     MANAGER_STOPPED = "can start nothing while rgmanager is stopped"
     EXCLUDED = "can start nothing because of failover domains, bans or freezes"
+    PEER_ANSWERS = "has started alone while its peer answers on the network"
+    MAY_HAVE_LOST = "may have been fenced by its peer"
 
 
 def find_fence_deferral(
@@ -56,8 +58,16 @@ def find_reported_deferral(state: ClusterState, victim: Victim) -> RaceDecision 
     """
     if not victim.deferral or not state.members:
         return None
+    if victim.deferral in (_Cause.PEER_ANSWERS.name, _Cause.MAY_HAVE_LOST.name):
+        return defer_after_start(state, victim, has_answered=victim.deferral == _Cause.PEER_ANSWERS.name)
     history = RaceHistory(is_stopping=victim.deferral == _Cause.FULL_STOP.name)
     return find_fence_deferral(state, state.members[0].nodeid, victim.nodeid, history, is_off=False)
+
+
+def defer_after_start(state: ClusterState, victim: Victim, *, has_answered: bool) -> RaceDecision:
+    """Return the deferral of a node that has just started, and whose peer may be serving."""
+    cause = _Cause.PEER_ANSWERS if has_answered else _Cause.MAY_HAVE_LOST
+    return _defer(cause, RemedyOperation.FENCE_NODE, state.name_of(victim.nodeid))
 
 
 def has_fencing_failed(victim: Victim) -> bool:

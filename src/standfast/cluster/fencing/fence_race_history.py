@@ -5,18 +5,32 @@ from collections import Counter
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.cluster.modes import StopPhase, get_stop_phase
+from standfast.cluster.modes import StopPhase, get_stop_phase, is_staying
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import is_copy, is_primary
+from standfast.fencing.domain import Victim
 from standfast.fencing.two_node_race import RaceHistory, wins_tiebreak
 from standfast.ids import NodeId
+from standfast.wire.protocol_versions import HEAD_START_SINCE
 
 
 class FenceRaceHistories(Struct, frozen=True):
-    """The current fence race history (`now`), and the history at daemon start or last contact with the peer (`before`)."""
+    """The fence race history to store (`now`), and what only the running daemon knows."""
 
-    now: RaceHistory
-    before: RaceHistory
+    now: RaceHistory = RaceHistory()
+    may_have_lost: bool = False  # a race was open when this daemon started, and it has not met its peer since
+    is_peer_older: bool = False  # when last seen, the peer ran a release without the fixed head start
+
+
+def resume_history(stored: RaceHistory, *, is_diskless: bool) -> FenceRaceHistories:
+    """Return the history of a daemon that starts. A diskless node must assume that a fencing has erased an open race."""
+    return FenceRaceHistories(stored, may_have_lost=is_diskless or stored.tries > 0)
+
+
+def has_just_started(memory: FenceRaceHistories, state: ClusterState, me: NodeId, victim: Victim) -> bool:
+    """Return True if this node has neither met nor fenced its peer since it booted or left. A daemon restart is neither."""
+    member = state.member(me)
+    return victim.incarnation is None and (member is None or member.boot_id != memory.now.settled_boot)
 
 
 def find_two_node_peer(state: ClusterState, me: NodeId) -> NodeId | None:
@@ -33,28 +47,28 @@ def update_fence_race_history(
     other = find_two_node_peer(state, me)
     if other is None:
         return memory
+    memory = _record_settled_boot(memory, state, me)
     cleared = clear_attempts(memory.now)
-    if state.member(other) is not None:
-        return FenceRaceHistories(cleared, cleared)
+    if (peer := state.member(other)) is not None:
+        return FenceRaceHistories(cleared, is_peer_older=peer.protocol < HEAD_START_SINCE)
     victim = state.fence.victim(other)
-    if victim is not None and victim.incarnation is not None:
-        if memory.now.tries:
-            return memory
-        return replace(memory, now=replace(cleared, tries=1, preferred=has_fence_priority(state, me, other)))
-    has_won = victim is None and not memory.before.tries and memory.now.preferred is not None
-    return replace(memory, now=cleared) if has_won else memory
-
-
-def record_startup_fence_attempt(memory: FenceRaceHistories) -> FenceRaceHistories:
-    """Count an attempt to fence a peer that this daemon has never seen. At most one is counted per daemon run."""
-    return replace(memory, now=replace(memory.now, tries=memory.before.tries + 1))
+    if victim is None:
+        # A peer that was fenced unseen may have noticed nothing. If it fences in return, the race must still be open.
+        has_won = not memory.may_have_lost and memory.now.preferred is not None
+        return replace(memory, now=cleared) if has_won else memory
+    if memory.now.tries:
+        return memory
+    preferred = None if victim.incarnation is None else has_fence_priority(state, me, other)
+    return replace(memory, now=replace(cleared, tries=1, preferred=preferred))
 
 
 def record_clean_shutdown(memory: FenceRaceHistories, state: ClusterState | None) -> FenceRaceHistories:
-    """Return the history to store at a clean exit: without this run's attempt, and cleared if the peer has been fenced."""
-    is_over = state is not None and not state.fence.victims
-    past = clear_attempts(memory.now) if is_over else memory.before
-    return FenceRaceHistories(past, past)
+    """Return the history to store at a clean exit, which shows that the peer has not fenced this node."""
+    if state is not None and not state.fence.victims:
+        return replace(memory, now=clear_attempts(memory.now))
+    if memory.now.preferred is None:
+        return replace(memory, now=replace(memory.now, tries=int(memory.may_have_lost)))
+    return memory
 
 
 def clear_attempts(history: RaceHistory) -> RaceHistory:
@@ -64,7 +78,7 @@ def clear_attempts(history: RaceHistory) -> RaceHistory:
 
 def record_responding_router(memory: FenceRaceHistories, router: str) -> FenceRaceHistories:
     """Record the address of a responding router, or "" if it does not respond even though the peer is reachable."""
-    return FenceRaceHistories(replace(memory.now, router=router), replace(memory.before, router=router))
+    return replace(memory, now=replace(memory.now, router=router))
 
 
 def has_fence_priority(state: ClusterState, me: NodeId, other: NodeId) -> bool:
@@ -73,6 +87,15 @@ def has_fence_priority(state: ClusterState, me: NodeId, other: NodeId) -> bool:
     if owned[me] == owned[other]:
         owned = Counter(r.owner for r in state.services if r.owner is not None and not is_copy(r.name))
     return wins_tiebreak(me, other, owned)
+
+
+def _record_settled_boot(memory: FenceRaceHistories, state: ClusterState, me: NodeId) -> FenceRaceHistories:
+    """Record this boot once the node has met or fenced its peer, and forget it when the node is about to leave."""
+    member = state.member(me)
+    if member is None or any(victim.incarnation is None for victim in state.fence.victims):
+        return memory
+    boot = member.boot_id if is_staying(member) and state.halt is None else ""
+    return replace(memory, now=replace(memory.now, settled_boot=boot))
 
 
 def _record_full_stop(memory: FenceRaceHistories, state: ClusterState) -> FenceRaceHistories:
@@ -87,6 +110,4 @@ def _record_full_stop(memory: FenceRaceHistories, state: ClusterState) -> FenceR
 
 def set_stopping(memory: FenceRaceHistories, *, is_stopping: bool) -> FenceRaceHistories:
     """Return the history with or without the record of an unfinished full stop."""
-    return FenceRaceHistories(
-        replace(memory.now, is_stopping=is_stopping), replace(memory.before, is_stopping=is_stopping)
-    )
+    return replace(memory, now=replace(memory.now, is_stopping=is_stopping))

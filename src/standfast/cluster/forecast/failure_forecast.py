@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.explanation.service_reason import explain_service_state
 from standfast.cluster.fencing.fence_deferral import would_defer_fencing
+from standfast.cluster.fencing.fence_race import compute_head_start_ms
 from standfast.cluster.fencing.fence_race_history import has_fence_priority
 from standfast.cluster.fencing.fence_waivers import (
     has_quorum_services,
@@ -29,9 +30,8 @@ from standfast.conf.fencing.race import has_delay
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.conf.messaging import QuorumDisk
 from standfast.conf.policy_model import Role
-from standfast.fencing.device_checks import find_slowest_response_ms, has_only_bmc_fencing
+from standfast.fencing.device_checks import has_only_bmc_fencing
 from standfast.fencing.power_probe import compute_suspicion_ms
-from standfast.fencing.two_node_race import compute_head_start_ms
 from standfast.ids import NodeId, ServiceName
 from standfast.membership.disk_election import rank_partition
 from standfast.membership.quorum_after_failure import would_be_quorate
@@ -151,8 +151,6 @@ def _forecast_node_loss(
         )
     if (disk := state.config.messaging.disk) is not None and has_device_votes(state, frozenset({lost})):
         missed_ms = max(missed_ms, disk.timeout_ms)  # its lease must expire
-    if state.config.two_node and find_slowest_response_ms(state.fence.reports) is not None:
-        missed_ms += _forecast_head_start_ms(state, lost, left[0])
     fence_forecast = forecast_fencing(state, lost, left)
     dry_run = DryRunCluster(
         state,
@@ -169,6 +167,11 @@ def _forecast_node_loss(
         _fail_unready_starts(state, _list_service_outcomes(first, dry_run, lost, fence_forecast, missed_ms))
     )
     probe = _describe_power_probe(state, lost, left, missed_ms) if outcomes and not is_link_failure else ""
+    head_start_ms = _forecast_head_start_ms(state, lost, left[0]) if state.config.two_node else 0
+    if head_start_ms and outcomes and fence_forecast.ms is not None and is_node_fencing_required(state, lost):
+        notes.append(
+            f"its fencing takes {head_start_ms / 1000:.0f} s longer unless a device reports it as off"
+        )
     text = "; ".join(filter(None, (*notes, probe, _describe_fencing_risk(state, lost, fence_forecast))))
     delay_s, pause_ms = state.config.fence_daemon.post_fail_delay_s, None
     if paused and delay_s is not None and fence_forecast.ms is not None:
@@ -428,13 +431,10 @@ def _forecast_disk_election(
 
 
 def _forecast_head_start_ms(state: ClusterState, lost: NodeId, by: NodeId) -> int:
-    """Return how long one of two nodes waits before it queries the fence device of its lost peer."""
+    """Return how long one of two nodes waits before it fences a lost peer that has power."""
     if has_delay(state.config.nodes) or not has_fence_priority(state, lost, by):
         return 0
-    hold_ms = dict(state.config.messaging.totem.settings).get("hold")
-    return compute_head_start_ms(
-        state.config.token_ms, find_slowest_response_ms(state.fence.reports), hold_ms
-    )
+    return compute_head_start_ms(state)
 
 
 def _compute_fence_delay_s(state: ClusterState, lost: NodeId, by: NodeId) -> float | None:

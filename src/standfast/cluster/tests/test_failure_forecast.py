@@ -151,13 +151,7 @@ def test_frozen_service_stays_down_because_it_is_frozen():
     assert told(state, 1) == [("db", None, "it is frozen, so it does not fail over")]
 
 
-def test_failover_of_two_nodes_includes_the_limited_head_start() -> None:
+def test_failover_of_two_nodes_names_the_head_start() -> None:
     state = with_device(known_after("nodes 1 2", "two_node", "service web", "begin"), "fence_apc")
-
-    def forecast_ms(check_ms: int) -> int:
-        path = FencePath(victim=TWO, method="power", device="pdu2", agent="", proof=Proof.PROVEN, ms=check_ms)
-        report = CheckReport(by=ONE, round=0, version=1, at_s=0, paths=(path,))
-        checked = replace(state, fence=replace(state.fence, reports=(report,)))
-        return forecast_node_failure(checked, ONE, missed_ms=0).failures[0].fates[0].after_ms
-
-    assert forecast_ms(15_000) == forecast_ms(1_000) + 2_000
+    (failure,) = forecast_node_failure(state, ONE, missed_ms=0).failures
+    assert "its fencing takes 10 s longer unless a device reports it as off" in failure.text

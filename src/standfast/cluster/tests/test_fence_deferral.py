@@ -20,7 +20,7 @@ from standfast.fencing.two_node_race import RaceHistory
 from standfast.wire.bans import make_ban_name
 from standfast.wire.control.forecast import FailureKind
 
-EMPTY = FenceRaceHistories(RaceHistory(), RaceHistory())
+EMPTY = FenceRaceHistories()
 UNSTANDBY = "standfast node unstandby node1"
 CLONE = f'<clone copies="all">{define("a")}</clone>'
 DOMAIN = """<failoverdomains><failoverdomain name="second" restricted="1">
@@ -130,7 +130,7 @@ def test_node_that_went_down_during_a_full_stop_does_not_restart_the_cluster(is_
 def test_full_stop_is_forgotten_when_the_cluster_runs_again(commands):
     cluster, memory = interrupt_full_stop()
     cluster.tell(*commands)
-    assert update_fence_race_history(memory, cluster.state, 1) == EMPTY
+    assert not update_fence_race_history(memory, cluster.state, 1).now.is_stopping
 
 
 @pytest.mark.parametrize(("is_stopping", "command"), [(False, UNSTANDBY), (True, "standfast cluster start")])

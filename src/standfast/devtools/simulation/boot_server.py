@@ -5,7 +5,6 @@ from standfast.conf.model import Cluster
 from standfast.devtools.simulation.chronicle import BootConfigFetched, DisklessFilesLost, Step
 from standfast.devtools.simulation.machine import Machine
 from standfast.devtools.simulation.timeline import Timeline
-from standfast.fencing.two_node_race import RaceHistory
 
 
 class BootServer:
@@ -36,7 +35,7 @@ class BootServer:
     def discard_diskless_files(self, machine: Machine) -> None:
         """Discard all files of a diskless machine."""
         if machine.diskless:
-            machine.memory = FenceRaceHistories(RaceHistory(), RaceHistory())
+            machine.memory = FenceRaceHistories()
             machine.staged = None
             machine.blank = True
             self._chronicle.append(DisklessFilesLost(self._time.now_ms, machine.nodeid))

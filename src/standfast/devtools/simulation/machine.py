@@ -24,7 +24,6 @@ from standfast.devtools.simulation.event_loop import VirtualLoop
 from standfast.devtools.simulation.faults.fault import Agents, HangPrimaryDisk
 from standfast.devtools.simulation.scenario import Scenario
 from standfast.fencing.domain import AttemptId
-from standfast.fencing.two_node_race import RaceHistory
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.node.agents.executor import AgentOutcome
 from standfast.node.files.node_paths import NodePaths
@@ -133,7 +132,7 @@ class Machine:
         self.blank = False  # it has, and has not booted since
         self.disk_full_until = 0
         self.place: NodePaths  # its files, while the world is open
-        self.memory = FenceRaceHistories(RaceHistory(), RaceHistory())
+        self.memory = FenceRaceHistories()
         self.services: dict[ServiceName, ActualState] = {}
         self.resources: dict[str, Resource] = {}
         self.roles: dict[ServiceName, ActualState] = {}  # by the name of the clone's first primary

@@ -276,7 +276,8 @@ def _recover_unattended(world: World) -> list[str]:
 
     Machines that are neither members nor victims (they left, were rejected or were fenced manually) are
     powered on. So are victims, if there is no fence device, or if an operator or the failover domains have left the
-    only other node nothing to run, so that it defers the fencing.
+    only other node nothing to run, so that it defers the fencing. The same goes for a machine without a daemon, whose
+    peer has just started.
     """
     until_ms = world.time.now_ms + ALONE_MS
     while world.time.now_ms < until_ms:
@@ -305,6 +306,8 @@ def _recover_unattended(world: World) -> list[str]:
 def _will_be_fenced(world: World, state: ClusterState, machine: Machine) -> bool:
     victim = state.fence.victim(machine.nodeid)
     if victim is None or not world.scenario.has_fence_device:
+        return False
+    if victim.deferral and victim.incarnation is None and machine.powered:
         return False
     return not (victim.deferral and (_needs_operator(world) or are_members_outside_all_domains(state)))
 

@@ -1,86 +1,15 @@
-"""Of two nodes that do not hear each other: the table of docs/operate/fencing.md."""
+"""What one of two nodes concludes from its probes of the network, and which of them has priority."""
 
 import pytest
 
 from standfast.fencing.two_node_race import (
-    DETECTION_SKEW_RATIO,
-    NETWORK_PROBE_MS,
-    UNMEASURED_DEVICE_DELAY_MS,
-    Connectivity,
-    RaceAction,
-    RouterStatus,
-    compute_head_start_ms,
-    decide_fence_race,
+    are_all_observable,
     has_lost_service_network,
     ignore_own_router,
     wins_tiebreak,
 )
 from standfast.ids import NodeId
 from standfast.wire.client_reachability import NetworkProbe
-
-FENCE, SECOND, BACK = RaceAction.FENCE, RaceAction.FENCE_SECOND, RaceAction.STAND_BACK
-REACHED = Connectivity(router=RouterStatus.ANSWERS, other_answers=False)
-
-
-@pytest.mark.parametrize(
-    ("seen", "first", "second"),
-    [
-        (Connectivity(has_link=False, other_is_off=True), FENCE, FENCE),
-        (Connectivity(has_link=False), BACK, BACK),
-        (Connectivity(has_link=False, router=RouterStatus.ANSWERS, other_answers=False), BACK, BACK),
-        (Connectivity(router=RouterStatus.LOST), BACK, BACK),
-        (Connectivity(router=RouterStatus.LOST, other_answers=False), BACK, BACK),
-        (Connectivity(router=RouterStatus.LOST, other_answers=True), FENCE, SECOND),  # both have lost it
-        (
-            Connectivity(router=RouterStatus.ANSWERS, other_answers=False),
-            FENCE,
-            SECOND,
-        ),  # both may reach it, and not each other
-        (Connectivity(router=RouterStatus.ANSWERS), FENCE, SECOND),
-        (Connectivity(router=RouterStatus.ANSWERS, other_answers=True), FENCE, SECOND),
-        (Connectivity(router=RouterStatus.SILENT, other_answers=False), FENCE, SECOND),
-        (Connectivity(), FENCE, SECOND),
-    ],
-)
-def test_who_can_serve_fences_and_who_cannot_stands_back(
-    seen: Connectivity, first: RaceAction, second: RaceAction
-) -> None:
-    assert decide_fence_race(seen, preferred=True, was_heard=True).stance is first
-    assert decide_fence_race(seen, preferred=False, was_heard=True).stance is second
-
-
-def test_a_delay_decides_who_waits_and_not_who_can_serve() -> None:
-    assert decide_fence_race(Connectivity(), preferred=False, was_heard=True, has_delay=True).stance is FENCE
-    assert (
-        decide_fence_race(
-            Connectivity(has_link=False), preferred=False, was_heard=True, has_delay=True
-        ).stance
-        is BACK
-    )
-
-
-@pytest.mark.parametrize(
-    ("one", "other", "winner"),
-    [
-        (Connectivity(), Connectivity(), 0),
-        (REACHED, REACHED, 0),
-        (REACHED, Connectivity(router=RouterStatus.SILENT, other_answers=False), 0),
-        (Connectivity(router=RouterStatus.SILENT, other_answers=False), REACHED, 1),
-    ],
-)
-@pytest.mark.parametrize("begins", [0, 1])
-def test_two_that_start_and_fence_each_other_come_to_an_end(
-    one: Connectivity, other: Connectivity, winner: int, begins: int
-) -> None:
-    seen, tries, turn, fenced = (one, other), [0, 0], begins, 0
-    while (
-        decide_fence_race(seen[turn], preferred=turn == 0, was_heard=False, tries=tries[turn]).stance
-        is not BACK
-    ):
-        tries[turn] += 1
-        turn, fenced = 1 - turn, fenced + 1
-        assert fenced < 10
-    assert 1 - turn == winner
 
 
 def test_who_runs_more_goes_first_and_of_equals_the_lower_id() -> None:
@@ -91,21 +20,22 @@ def test_who_runs_more_goes_first_and_of_equals_the_lower_id() -> None:
     assert not wins_tiebreak(one, two, {one: 1, two: 2})
 
 
-def test_nobody_waits_longer_than_the_device_and_the_token_ask_for() -> None:
-    assert compute_head_start_ms(1_000, 60) == DETECTION_SKEW_RATIO * 1_000 + NETWORK_PROBE_MS + 60
-    assert compute_head_start_ms(3_000, 60, hold_ms=180) == 330
-    assert compute_head_start_ms(1_000, None) == UNMEASURED_DEVICE_DELAY_MS
-
-
-def test_other_whose_machine_answers_has_a_long_lead() -> None:
-    leads = [
-        decide_fence_race(Connectivity(other_answers=answers), preferred=False, was_heard=True).lead_ms_min
-        for answers in (True, False, None)
-    ]
-    assert leads == [3_000, 0, 0]
-
-
 CLIENTS, MANAGEMENT = "10.1.4.0/24", "10.9.0.0/24"
+
+
+@pytest.mark.parametrize(
+    ("services", "answers", "is_observable"),
+    [
+        ([["10.1.4.150"], ["192.0.2.1", "10.1.4.151"]], False, True),
+        ([["10.1.4.150"], []], False, False),
+        ([["10.1.4.150"], ["192.0.2.1"]], False, False),
+        ([["10.1.4.150"]], None, False),
+        ([], False, False),
+    ],
+)
+def test_silent_virtual_ips_count_only_if_each_service_has_a_probed_one(services, answers, is_observable):
+    probe = NetworkProbe(networks=(CLIENTS,), other_answers=answers)
+    assert are_all_observable(services, probe) is is_observable
 
 
 @pytest.mark.parametrize(

@@ -126,7 +126,6 @@ class FenceAttemptRunner:
         cancel: asyncio.Future[None],
         off: Callable[[FenceOperationResult], None],
     ) -> FenceOperationResult:
-        missed_at = self._loop.time()
         verdict = await self._decide_race(victim, attempt[2], cancel)
         listening, logged = self._get_victim_context(attempt)
         if verdict is not None and verdict.stance is RaceAction.STAND_BACK:
@@ -139,10 +138,7 @@ class FenceAttemptRunner:
             )
         if listening is None or verdict is PEER_IS_OFF:  # a node that is off cannot rejoin
             return await self._devices.fence(victim, others, cancel, off=off, logged=logged)
-        is_second = verdict is not None and verdict.stance is RaceAction.FENCE_SECOND
-        listening.grant_head_start(
-            missed_at if is_second else None, 0 if verdict is None else verdict.lead_ms_min
-        )
+        listening.grant_head_start(0 if verdict is None else verdict.head_start_ms)
         return await self._devices.fence(
             victim, others, cancel, off=off, listen=listening.wait_for_rejoin, logged=logged
         )

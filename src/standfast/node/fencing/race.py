@@ -1,6 +1,6 @@
 """Collects the inputs that decide a two-node fence race: connectivity to clients, precedence and stored history.
 
-The decision rule is in fencing/two_node_race.py.
+The decision rule is in cluster/fencing/fence_race.py.
 """
 
 import asyncio
@@ -8,27 +8,29 @@ import logging
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from ipaddress import ip_interface
+from functools import partial
+from ipaddress import ip_address, ip_interface
 from itertools import chain
 from pathlib import Path
 from threading import Lock
 
 from msgspec import json
+from msgspec.structs import replace
 
 from standfast.cluster.fencing.fence_deferral import find_fence_deferral
+from standfast.cluster.fencing.fence_race import decide_fence_race
 from standfast.cluster.fencing.fence_race_history import (
     FenceRaceHistories,
     clear_attempts,
     find_two_node_peer,
-    has_fence_priority,
+    has_just_started,
     record_clean_shutdown,
     record_responding_router,
-    record_startup_fence_attempt,
+    resume_history,
     set_stopping,
     update_fence_race_history,
 )
 from standfast.cluster.state import ClusterState
-from standfast.conf.fencing.race import has_delay
 from standfast.conf.model import Cluster, ClusterNode, ResourceElement
 from standfast.decoding import UnreadableError, from_json
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
@@ -38,12 +40,16 @@ from standfast.fencing import two_node_race
 from standfast.fencing.domain import Victim
 from standfast.ids import NodeId
 from standfast.linux.files import read_typed_json, replace_or_overwrite_file
+from standfast.linux.icmp_echo import answers_echo
 from standfast.node.agents.executor import AgentCommand, AgentExecutor
 from standfast.node.corosync.active_key import read_active_fingerprint
 from standfast.node.corosync.partial_split import query_peer_node_lists
 from standfast.node.fencing.devices import FenceDeviceController
+from standfast.node.fencing.startup_grace import is_node_reachable
+from standfast.node.files.node_paths import NodePaths
 from standfast.resources.ocf_agents import list_ocf_resources
 from standfast.wire.agent_calls import LOOK_AROUND
+from standfast.wire.boot_receipt import RECEIPT_PATH
 from standfast.wire.checksum import encode_with_checksum
 from standfast.wire.client_reachability import BYTES_MAX, LookAround, NetworkProbe
 
@@ -53,6 +59,8 @@ TOKENS = 2.5  # minimum of that interval in token timeouts; an isolated node may
 RESET_AFTER_S = 1800.0  # surviving this long after fencing an unseen peer shows that there is no fence loop
 PROBE_MS_MAX = 2_000  # timeout of the network probe, which normally takes 0.1 s
 LISTEN_MS = 1_500  # longer than the interval at which a machine repeats an ARP request
+SILENT_ROUNDS = 3  # a peer is silent if it answers none of this many rounds of probes
+ECHO_S_MAX = 5.0
 WRITE_S_MAX = 10.0
 _OFF = frozenset(("0", "no", "off", "false"))  # values of monitor_link
 
@@ -69,25 +77,29 @@ class FenceRaceArbiter:
         devices: FenceDeviceController,
         *,
         path: str,
-        file: Path,
+        paths: NodePaths,
         state: Callable[[], ClusterState | None],
         addresses: Callable[[], dict[NodeId, tuple[str, ...]]],
     ) -> None:
-        """`path` is the program search path, `file` stores the race history, and `addresses` returns node addresses."""
+        """`path` is the program search path, and `addresses` returns node addresses."""
         self._me = me
         self._executor = executor
         self._devices = devices
         self._path = path
-        self._file = file
+        self._file = paths.race_history
+        self._where = str(paths.cluster_conf)
         self._state = state
         self._addresses = addresses
-        past = read_race_history(file)
-        self._memory = FenceRaceHistories(past, past)
-        self._written = past
+        self._written = read_race_history(self._file)
+        is_diskless = Path(paths.prefix or "/", RECEIPT_PATH).exists()
+        self._memory = resume_history(self._written, is_diskless=is_diskless)
+        self._has_peer_answered = (
+            False  # since this node started; one lost probe must not get the peer fenced
+        )
         self._write_lock = Lock()
         self._changed = asyncio.Event()
         self._loop = asyncio.get_running_loop()
-        self._tried_at: float | None = None
+        self._fenced_at: float | None = None  # when an open race ended with the fencing of the peer
         self._has_met = False
         # The last probes with the peer as a member. The latest may have run after a failure, before its detection.
         self._earlier_probes: deque[NetworkProbe] = deque(maxlen=2)
@@ -101,8 +113,10 @@ class FenceRaceArbiter:
             was_paired, self._has_met = self._has_met, self._is_two_node_peer_member(state)
             if self._has_met and not was_paired:
                 self._changed.set()  # probe the router now, before a partition can occur
-            if self._memory.now.tries and self._tried_at is None and not state.fence.victims:
-                self._tried_at = self._loop.time()  # an operator has confirmed that the peer is off
+            if state.fence.victims or not self._memory.now.tries:
+                self._fenced_at = None
+            elif self._fenced_at is None:
+                self._fenced_at = self._loop.time()
 
     def forget_full_stop(self) -> None:
         """Allow fencing again on a node that went down during a full stop."""
@@ -138,10 +152,9 @@ class FenceRaceArbiter:
                 was_silent = not connectivity.router_answers
                 due_at = self._loop.time() + max(ROUTER_S, TOKENS * state.config.token_ms / 1000)
                 continue
-            if self._tried_at is not None and self._loop.time() > self._tried_at + RESET_AFTER_S:
-                self._tried_at = None
-                calm = clear_attempts(self._memory.now)
-                self._update_history(FenceRaceHistories(calm, calm))
+            if self._fenced_at is not None and self._loop.time() > self._fenced_at + RESET_AFTER_S:
+                self._fenced_at = None
+                self._update_history(FenceRaceHistories(clear_attempts(self._memory.now)))
                 continue
             with suppress(TimeoutError):
                 async with asyncio.timeout(ROUTER_S):
@@ -156,53 +169,71 @@ class FenceRaceArbiter:
         record = None if state is None else state.fence.victim(victim)
         if state is None or record is None:
             return None
+        self.handle_state_change(state)
+        if record.incarnation is None:
+            await self._save_history()  # this node must know of the race if it is fenced in return
         verdict = await self._compute_verdict(state, record, cancel, is_off=False)
-        # The first attempt leaves the device to the peer, since some devices allow only one session.
+        # After a loss, the first attempt leaves the device to the peer, since some devices allow only one session.
         if (
             verdict is not None
             and verdict.stance is two_node_race.RaceAction.STAND_BACK
-            and number > 1
-            and await self._devices.is_powered_off(node, cancel)
+            and (number > 1 or record.incarnation is None)
+            and await self._is_reported_off(node, cancel)
         ):
             verdict = await self._compute_verdict(state, record, cancel, is_off=True)
-        if verdict is None:
-            return None
-        logger.info("fence.race", extra={"stance": verdict.stance.value, "reason": verdict.because})
-        if verdict.stance is not two_node_race.RaceAction.STAND_BACK and record.incarnation is None:
-            # Save the attempt first, so that this node still knows of it if it is fenced in return.
-            self._tried_at = self._loop.time()
-            self._update_history(record_startup_fence_attempt(self._memory))
-            await self._save_history()
+        if verdict is not None:
+            logger.info("fence.race", extra={"stance": verdict.stance.value, "reason": verdict.because})
         return verdict
+
+    async def _is_reported_off(self, node: ClusterNode, cancel: asyncio.Future[None]) -> bool:
+        """Return True if any method reports the node as off. A BMC that has lost power with it reports nothing."""
+        for method in node.methods:
+            if await self._devices.is_powered_off(replace(node, methods=(method,)), cancel):
+                return True
+        return False
 
     async def _compute_verdict(
         self, state: ClusterState, record: Victim, cancel: asyncio.Future[None], *, is_off: bool
     ) -> two_node_race.RaceDecision | None:
         victim = record.nodeid
-        self.handle_state_change(state)
-        was_heard, past = record.incarnation is not None, self._memory.now
-        deferral = find_fence_deferral(state, self._me, victim, past, is_off=is_off)
+        deferral = find_fence_deferral(state, self._me, victim, self._memory.now, is_off=is_off)
         if deferral is not None or find_two_node_peer(state, self._me) != victim:
             return deferral
-        # Use the precedence from before the partition, since the two states have diverged.
-        preferred = has_fence_priority(state, self._me, victim) if past.preferred is None else past.preferred
-        # A node that fences first in any case need not wait for a probe of the peer to time out.
-        others = () if was_heard and preferred else self._list_peer_addresses(state, victim)
-        return two_node_race.decide_fence_race(
-            await self.probe_connectivity(state, others, cancel, is_off=is_off),
-            preferred=preferred,
-            was_heard=was_heard,
-            tries=self._memory.before.tries,
-            has_delay=has_delay(state.config.nodes),
+        if is_off:
+            return two_node_race.PEER_IS_OFF
+        seen = await self.probe_connectivity(state, (), cancel)
+        # The peer's answer matters only to a node that has lost its router, and a silent peer is slow to probe.
+        if seen.router is two_node_race.RouterStatus.LOST:
+            seen = await self.probe_connectivity(state, self._list_peer_addresses(state, victim), cancel)
+        if has_just_started(self._memory, state, self._me, record):
+            for _ in range(1 if self._memory.may_have_lost else SILENT_ROUNDS):
+                if not self._has_peer_answered:
+                    self._has_peer_answered = await self._may_be_serving(state, victim, cancel)
+            seen = replace(seen, other_may_serve=self._has_peer_answered)
+        return decide_fence_race(state, self._me, record, self._memory, seen)
+
+    async def _may_be_serving(self, state: ClusterState, peer: NodeId, cancel: asyncio.Future[None]) -> bool:
+        """Return True if a virtual IP answers, or the peer's machine does and could serve without one."""
+
+        async def probe(addresses: tuple[str, ...]) -> NetworkProbe:
+            request = LookAround(services=list_virtual_ips(config), others=addresses, on_all_links=True)
+            return await probe_network(self._executor, self._path, request, cancel)
+
+        config = state.config
+        found = await probe(list_virtual_ips(config))
+        if found.other_answers:
+            return True
+        services = [tuple(_iter_virtual_ips((s.element,), config.rm.resources)) for s in config.rm.services]
+        if config.dlm is None and two_node_race.are_all_observable(services, found):
+            return False
+        # A firewall can drop the cluster's port and ping. It cannot drop ARP, which does not pass a router.
+        addresses = self._addresses().get(peer, ())
+        return bool((await probe(addresses)).other_answers) or any(
+            await asyncio.gather(is_node_reachable(config, peer, self._where), *map(_answers_ping, addresses))
         )
 
     async def probe_connectivity(
-        self,
-        state: ClusterState,
-        others: tuple[str, ...],
-        cancel: asyncio.Future[None],
-        *,
-        is_off: bool = False,
+        self, state: ClusterState, others: tuple[str, ...], cancel: asyncio.Future[None]
     ) -> two_node_race.Connectivity:
         """Probe the network and the peer's addresses `others`, and compare the result with that before the loss."""
         router = self._memory.now.router
@@ -214,7 +245,6 @@ class FenceRaceArbiter:
             has_link=probe.has_link and not is_unconfigured,
             router=_classify_router(probe, router),
             other_answers=probe.other_answers,
-            other_is_off=is_off,
         )
 
     async def is_network_silent(self, state: ClusterState, cancel: asyncio.Future[None]) -> bool:
@@ -240,6 +270,8 @@ class FenceRaceArbiter:
             await call_in_thread_with_timeout(self._write_history, WRITE_S_MAX)
         except (OSError, TimeoutError) as failure:
             logger.warning("race.not-kept", extra={"file": str(self._file), "reason": str(failure)})
+            if past.tries:  # the next boot would not know of the race, and the fencings would never end
+                self._memory = replace(self._memory, may_have_lost=True)
 
     def _write_history(self) -> None:
         """Write and fsync the latest history, since the peer may be about to cut the power. Raises OSError."""
@@ -276,6 +308,17 @@ async def probe_network(
     )
     outcome = await executor.run(order, cancel)
     return parse_network_probe(outcome.output.encode())
+
+
+async def _answers_ping(address: str) -> bool:
+    """Return True if another machine answers an ICMP echo request."""
+    try:
+        peer = ip_address(address)
+        return not peer.is_loopback and bool(
+            await call_in_thread_with_timeout(partial(answers_echo, peer), ECHO_S_MAX)
+        )
+    except OSError, ValueError:
+        return False
 
 
 def parse_network_probe(data: bytes) -> NetworkProbe:

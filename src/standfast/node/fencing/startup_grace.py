@@ -38,7 +38,7 @@ async def wait_for_booting_node(
         return
     loop, given_s = asyncio.get_running_loop(), compute_startup_grace_s(victim, state.config)
     until, is_logged = loop.time() + given_s, False
-    while not cancel.done() and loop.time() < until and await _is_node_reachable(state.config, nodeid, where):
+    while not cancel.done() and loop.time() < until and await is_node_reachable(state.config, nodeid, where):
         if not is_logged:
             text = f"its machine answers on the network: it has {given_s} s more to join"
             note("fence.waits", state.name_of(nodeid), text)
@@ -46,7 +46,8 @@ async def wait_for_booting_node(
         await asyncio.wait((cancel,), timeout=POLL_S)
 
 
-async def _is_node_reachable(cluster: Cluster, nodeid: NodeId, where: str) -> bool:
+async def is_node_reachable(cluster: Cluster, nodeid: NodeId, where: str) -> bool:
+    """Return True if a node's machine accepts or refuses a connection to the cluster's port."""
     try:
         return await call_in_thread_with_timeout(
             partial(_responds_to_tcp_connect, cluster, nodeid, where), CALL_S_MAX

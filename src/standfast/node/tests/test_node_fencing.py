@@ -16,7 +16,6 @@ from standfast.cluster.replication.initial_state import create_initial_state
 from standfast.cluster.state import ClusterState, Member, MemberStatus
 from standfast.conf.load import load
 from standfast.conf.model import ClusterNode
-from standfast.fencing.device_checks import CheckReport
 from standfast.fencing.domain import AttemptId, BeginFencing, add_victim, begin_attempt
 from standfast.fencing.two_node_race import RaceAction, RaceDecision
 from standfast.ids import BootId, Incarnation, NodeId
@@ -28,7 +27,7 @@ from standfast.node.agents.installed_fence_agents import FenceAgentCatalog, buil
 from standfast.node.fencing.attempts import DecideFenceRace, FenceAttemptRunner
 from standfast.node.fencing.devices import FenceDeviceController
 from standfast.node.services.gate import AgentCallGate
-from standfast.wire.control.fencing import NO_METHOD_TEXT, FencePath, Proof
+from standfast.wire.control.fencing import NO_METHOD_TEXT
 
 ME, VICTIM = NodeId(1), NodeId(2)
 ATTEMPT: AttemptId = (VICTIM, 1, 1)
@@ -384,21 +383,16 @@ def test_one_of_two_nodes_that_has_stood_back_listens_before_it_cuts(bench: Benc
     assert plugs.asked == ["status 1"]
 
 
-@pytest.mark.parametrize(("power", "check_ms", "took_s_min"), [("off", 60_000, 3), ("on", 5_000, 5)])
-def test_slow_check_delays_only_the_fencing_of_a_peer_that_is_on(
-    bench: Bench, power: str, check_ms: int, took_s_min: int
+@pytest.mark.parametrize(("power", "head_start_s", "took_s_min"), [("off", 60, 0), ("on", 2, 2)])
+def test_head_start_delays_only_the_fencing_of_a_peer_that_is_on(
+    bench: Bench, power: str, head_start_s: int, took_s_min: int
 ) -> None:
     async def go_second(victim: ClusterNode, number: int, give_up: asyncio.Future[None]) -> RaceDecision:
-        return RaceDecision(RaceAction.FENCE_SECOND, "gives its peer a head start")
+        return RaceDecision(RaceAction.FENCE, "gives its peer a head start", 1000 * head_start_s)
 
     (Plugs(bench.folder, "1").folder / "1").write_text(f"{power}\n")
     state = state_with(method("power", "plugs"), cman=TWO_NODE)
-    path = FencePath(victim=VICTIM, method="power", device="plugs", agent="", proof=Proof.PROVEN, ms=check_ms)
-    fence = replace(
-        state.fence,
-        reports=(CheckReport(by=ME, round=0, version=1, at_s=0, paths=(path,)),),
-        victims=(replace(state.fence.victims[0], incarnation=Incarnation("lost")),),
-    )
+    fence = replace(state.fence, victims=(replace(state.fence.victims[0], incarnation=Incarnation("lost")),))
     began_s = time.monotonic()
     assert bench.fence(replace(state, fence=fence), judge=go_second)[0].fenced
     assert took_s_min <= time.monotonic() - began_s < WAIT_S_MAX

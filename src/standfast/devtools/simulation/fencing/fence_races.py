@@ -1,6 +1,6 @@
 """Simulates two-node fence races: each node checks its connectivity, then fences, waits or defers fencing.
 
-The decision is made by the daemon's real code (fencing/two_node_race.py).
+The decision is made by the daemon's real code (cluster/fencing/fence_race.py).
 """
 
 from collections import Counter
@@ -9,12 +9,11 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from standfast.cluster.fencing.fence_deferral import find_fence_deferral
+from standfast.cluster.fencing.fence_race import decide_fence_race
 from standfast.cluster.fencing.fence_race_history import (
-    FenceRaceHistories,
     find_two_node_peer,
-    has_fence_priority,
     record_responding_router,
-    record_startup_fence_attempt,
+    resume_history,
 )
 from standfast.cluster.participant_events import FenceAttemptEnded
 from standfast.cluster.state import ClusterState
@@ -28,11 +27,11 @@ from standfast.devtools.simulation.machine import Daemon, Machine
 from standfast.devtools.simulation.timeline import Timeline
 from standfast.fencing import two_node_race
 from standfast.fencing.domain import AttemptId
-from standfast.fencing.rejoin_wait import SECOND_S, compute_pre_fence_wait_s
+from standfast.fencing.rejoin_wait import compute_pre_fence_wait_s
 from standfast.ids import Incarnation, NodeId
 
 TOKEN_MS = 1_000  # of the simulated engine
-ASK_MS = 600  # maximum device response time, as measured by the nodes' checks
+PROBE_MS = 50  # to probe the network
 ROUTER_MS = 5_000  # router check interval; longer than detecting the loss of the peer can take
 
 
@@ -70,7 +69,7 @@ class FenceRaces:
             return
         daemon.attempts.add(attempt)
         self._continue_later(
-            two_node_race.NETWORK_PROBE_MS,
+            PROBE_MS,
             machine,
             daemon,
             attempt,
@@ -79,7 +78,7 @@ class FenceRaces:
 
     def monitor_connectivity(self, machine: Machine, daemon: Daemon) -> None:
         """Track a daemon's contact with its router and its peer until it exits."""
-        machine.memory = FenceRaceHistories(machine.memory.now, machine.memory.now)
+        machine.memory = resume_history(machine.memory.now, is_diskless=machine.diskless)
         if self._clients.wires is not None:
             self._poll_connectivity(machine, daemon, was_silent=False)
 
@@ -112,12 +111,11 @@ class FenceRaces:
             is_on=victim.powered and victim.frozen_since is None,
             knew_router=bool(machine.memory.now.router),
         )
-        verdict = deferral or two_node_race.decide_fence_race(
-            replace(seen, other_is_off=self._is_reported_off(machine, victim)),
-            preferred=_is_preferred(machine, state, victim),
-            was_heard=was_heard,
-            tries=machine.memory.before.tries,
-        )
+        is_off = self._is_reported_off(machine, victim)
+        has_virtual_ips = self._clients.wires is None or self._clients.wires.has_virtual_ips
+        may_serve = bool(seen.other_answers) and (bool(victim.services) or not has_virtual_ips)
+        seen = replace(seen, other_is_off=is_off, other_may_serve=may_serve)
+        verdict = deferral or decide_fence_race(state, machine.nodeid, record, machine.memory, seen)
         self._counts[f"races: {verdict.stance.value}"] += 1
         self._time.log_line(f"{machine.name} {verdict.because}")
         if verdict.stance is two_node_race.RaceAction.STAND_BACK:
@@ -127,24 +125,14 @@ class FenceRaces:
         if not self._clients.reaches_fence_devices(machine.nodeid):
             self._fail(machine, daemon, attempt, "no route to the device")
             return
-        is_second = verdict.stance is two_node_race.RaceAction.FENCE_SECOND
-        wait_ms = (
-            max(two_node_race.compute_head_start_ms(TOKEN_MS, ASK_MS), verdict.lead_ms_min)
-            - two_node_race.NETWORK_PROBE_MS
-            if is_second
-            else 0
+        wait_ms = 0
+        if victim.powered:
+            if not was_heard or (daemon.incarnation, attempt[:2]) in self._stood_back:
+                wait_ms = int(compute_pre_fence_wait_s(TOKEN_MS) * 1_000)
+            wait_ms = max(wait_ms + verdict.head_start_ms, two_node_race.RECORD_MS)
+        self._continue_later(
+            wait_ms, machine, daemon, attempt, lambda: self._fencing.begin(machine, daemon, attempt, victim)
         )
-        if victim.powered and (not was_heard or (daemon.incarnation, attempt[:2]) in self._stood_back):
-            wait_ms = max(
-                wait_ms, int((compute_pre_fence_wait_s(TOKEN_MS) + (SECOND_S if is_second else 0.0)) * 1_000)
-            )
-
-        def fence() -> None:
-            if not was_heard:
-                machine.memory = record_startup_fence_attempt(machine.memory)
-            self._fencing.begin(machine, daemon, attempt, victim)
-
-        self._continue_later(wait_ms, machine, daemon, attempt, fence)
 
     def _find_deferral(
         self, machine: Machine, state: ClusterState, victim: Machine
@@ -171,8 +159,3 @@ class FenceRaces:
                 act()
 
         self._time.call_in(ms, due)
-
-
-def _is_preferred(machine: Machine, state: ClusterState, victim: Machine) -> bool:
-    before = machine.memory.now.preferred
-    return has_fence_priority(state, machine.nodeid, victim.nodeid) if before is None else before

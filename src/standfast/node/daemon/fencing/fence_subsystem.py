@@ -86,7 +86,7 @@ class FenceSubsystem(Subsystem):
             executor,
             self._devices,
             path=path,
-            file=paths.race_history,
+            paths=paths,
             state=lambda: participant().session.state,
             addresses=lambda: addresses.known,
         )

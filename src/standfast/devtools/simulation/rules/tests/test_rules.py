@@ -20,6 +20,7 @@ from standfast.devtools.simulation.chronicle import (
     FenceEnded,
     FencingOverridden,
     InvalidAction,
+    LinksChanged,
     MachineResumed,
     MachineSuspended,
     OperatorRequestAnswered,
@@ -42,7 +43,12 @@ from standfast.devtools.simulation.rules.acknowledged import (
     check_requests_answered_once,
     check_success_replies,
 )
-from standfast.devtools.simulation.rules.clients import FIRST_MS, OUTAGE_MS, check_reachable_node_wins
+from standfast.devtools.simulation.rules.clients import (
+    FIRST_MS,
+    OUTAGE_MS,
+    check_reachable_node_wins,
+    check_survivor_keeps_power,
+)
 from standfast.devtools.simulation.rules.cold_start import check_newest_config_wins
 from standfast.devtools.simulation.rules.fencing import (
     check_evidence_counts,
@@ -424,10 +430,25 @@ SOON, TOO_LATE = FIRST_MS + 900, FIRST_MS + OUTAGE_MS + 900
     ("nobody knows whom clients reach", (*ON, A_HAS_IT), HELD),
     ("taken over", (*SERVED, ONLY_B, PowerOff(SOON, A), ServiceStateChanged(SOON, B, S, ActualState.WHOLE),
      RecoveryPeriodEnded(TOO_LATE)), HELD),
-    ("nobody took it over", (*SERVED, ONLY_B, RecoveryPeriodEnded(TOO_LATE)), BROKEN),
+    ("nobody took it over", (*SERVED, ONLY_B, RecoveryPeriodEnded(TOO_LATE + 10_000)), BROKEN),
+    ("the head start is running", (*SERVED, ONLY_B, RecoveryPeriodEnded(TOO_LATE)), HELD),
+    ("a node that is off has no head start", (*SERVED, PowerOff(FIRST_MS + 1, A), RecoveryPeriodEnded(TOO_LATE)), BROKEN),
     ("the one that served is off",
      (*SERVED, ClientReachability(SOON, (A,)), PowerOff(SOON, A), RecoveryPeriodEnded(TOO_LATE)), HELD),
     ("both are off", (*SERVED, PowerOff(SOON, A), PowerOff(SOON + 9, B)), BROKEN),
 ])  # fmt: skip
 def test_who_can_serve_wins(history: tuple[Step, ...], judgement: RuleOutcome) -> None:
     assert check_reachable_node_wins(history).judgement is judgement
+
+
+SPLIT, B_FENCES_A = LinksChanged(SOON, ((A, B),)), FenceBegan(SOON + 2, B, A)
+
+
+@named([
+    ("a member fences", (*SERVED, DaemonUp(SOON - 1, B), SPLIT, B_FENCES_A), HELD),
+    ("a node that has just started fences", (*SERVED, SPLIT, DaemonUp(SOON, B), B_FENCES_A), BROKEN),
+    ("its peer is off", (*SERVED, SPLIT, DaemonUp(SOON, B), PowerOff(SOON, A), B_FENCES_A), HELD),
+    ("they have met since", (*SERVED, SPLIT, DaemonUp(SOON, B), LinksChanged(SOON), SPLIT, B_FENCES_A), HELD),
+])  # fmt: skip
+def test_survivor_keeps_its_power(history: tuple[Step, ...], judgement: RuleOutcome) -> None:
+    assert check_survivor_keeps_power(history).judgement is judgement
