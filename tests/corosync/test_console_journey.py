@@ -89,7 +89,7 @@ def compose(page: Chromium, machines: list[BootedMachine], power: Path) -> None:
     page.until("document.querySelectorAll('[data-test-result] .state').length === 3", TASK_S_MAX)
     assert (
         page.run("[...document.querySelectorAll('[data-test-result] .state')].map((one) => one.innerText)")
-        == ["Passed"] * 3
+        == ["Responds"] * 3
     )
     page.press("Add")
     page.until("document.querySelector('.fenced')")

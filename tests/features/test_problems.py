@@ -29,7 +29,7 @@ from standfast.fencing.device_checks import CheckReport
 from standfast.fencing.device_failures import DeviceFailure
 from standfast.node.control.local_status import add_local_node_notes
 from standfast.wire.bans import Ban, build_ban_write
-from standfast.wire.control.fencing import FencePath, PathReport, Proof
+from standfast.wire.control.fencing import FencePath, Proof
 from standfast.wire.control.protocol import Status, encode_answer
 from standfast.wire.control.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 from standfast.wire.health import Severity, WarningFields
@@ -249,20 +249,11 @@ def test_last_member_is_not_told_to_check_its_own_fence_device():
     assert not list(find_unproven_fencing(replace(report, members=(1,), nodes=nodes)))
 
 
-@pytest.mark.parametrize(("agent", "hints"), [("fence_ipmilan", 1), ("fence_watchdog", 0)])
-def test_drill_is_not_advised_for_a_watchdog_without_a_lease(agent, hints):
-    report = build_fence_report(play().world.machines[1].daemon, (), 0)
-    path = FencePath(victim=2, method="m", device="device", agent=agent, proof=Proof.UNPROVEN)
-    checked = PathReport(by="node1", victim="node2", at_s=0, path=path)
-    problems = find_unproven_fencing(replace(report, paths=(checked,)))
-    assert sum("drill" in problem.cure for problem in problems) == hints
-
-
 def test_failed_fencing_overrides_a_successful_check():
     node = play("dies 3", "fenced 3 failed by=1").world.machines[1].daemon
     state = node.session.state
     paths = tuple(
-        FencePath(victim=victim, method="m", device="pdu", agent="fence_story", proof=Proof.PROVEN)
+        FencePath(victim=victim, method="m", device="pdu", agent="fence_story", proof=Proof.UNPROVEN)
         for victim in (2, 3)
     )
     failure = DeviceFailure(nodeid=3, device="pdu", times=1, by=1, at_s=0, round=0, said="timed out")
@@ -270,7 +261,7 @@ def test_failed_fencing_overrides_a_successful_check():
     state = replace(state, fence=replace(state.fence, reports=(report,), device_failures=(failure,)))
     found = build_fence_report(replace(node, session=replace(node.session, state=state)), (), 0)
     assert {one.victim: one.path.proof for one in found.paths} == {
-        "node2": Proof.PROVEN,
+        "node2": Proof.UNPROVEN,
         "node3": Proof.FAILED,
     }
 

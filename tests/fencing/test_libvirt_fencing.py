@@ -41,7 +41,7 @@ def test_fence_virsh_restarts_a_hung_or_paused_guest_but_does_not_resume_a_saved
         host = Hypervisor(rig)
         methods = {name: build_method("host", f'plug="{name}"') for name in rig.names}
         rig.start(methods, f'<fencedevice name="host" {host.start_sshd()}/>')
-        assert check_devices(rig) == {"proven"}
+        assert check_devices(rig) == {"unproven"}
 
         rig.lose(vapp2=rig.lab.freeze)
         assert await_fencing(rig, "vapp2") == POWER_CYCLE

@@ -131,7 +131,7 @@ def test_node_that_reboots_and_clears_its_slot_within_msgwait_is_fenced(disks: D
 @pytest.mark.parametrize(
     ("second", "proof", "text"),
     [
-        ({}, Proof.UNPROVEN, "only a drill"),
+        ({}, Proof.UNPROVEN, ""),
         ({"writable": False}, Proof.FAILED, "is read-only"),
         ({"slot": "vapp1"}, Proof.FAILED, "has no slot for vapp2"),
     ],

@@ -88,7 +88,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 def test_node_is_fenced_through_two_of_three_disks(cluster: Cluster) -> None:
     device = cluster.initialize("/dev/shared1 /dev/shared2 /dev/shared3", watchdog_s=8)
     assert cluster.update(device, 2).returncode == 0
-    assert "only a drill" in cluster.run("standfast fence check")
+    assert "has not passed a drill" in cluster.run("standfast fence check")
     cluster.lab.set_disk_state("vapp2", DiskState.HUNG, 1)
     cluster.lab.kill("vapp1")
     cluster.wait_for(lambda s: [(one.state, one.owner) for one in s.services or ()] == [("started", "vapp2")])

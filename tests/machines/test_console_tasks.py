@@ -130,7 +130,7 @@ def test_add_a_fence_device(site: Site, admin: User) -> None:
         admin.fill({"a:name": "strip", "a:ipaddr": str(site.lab.place.directory / "power.sock"), **ports})
         admin.press("Test")
         for number in (1, 2, 3):
-            admin.see(f"[data-test-result=vapp{number}]", "Passed")
+            admin.see(f"[data-test-result=vapp{number}]", "Responds")
         admin.save_screenshots("task fencing form")
         admin.press("Add and review")
         admin.activate()

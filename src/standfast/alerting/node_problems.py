@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from standfast.alerting.problem_builder import add_effects, format_names
 from standfast.alerting.service_problems import NodeEffect
-from standfast.conf.fencing.fence_agent_quirks import WATCHDOG
 from standfast.wire.control.fencing import FenceReport, Proof
 from standfast.wire.control.protocol import NodeState, NodeStatus, Status
 from standfast.wire.health import (
@@ -86,10 +85,8 @@ def build_device_problem(node: str, device: str, state: str, cause: str, text: s
 
 def find_unproven_fencing(fencing: FenceReport) -> Iterator[Problem]:
     """Yield a problem for each member whose fencing is not configured or not known to work."""
-    proven = {path.victim for path in fencing.paths if path.path.proof is not Proof.UNPROVEN}
     checked = {path.victim for path in fencing.paths}
-    # A drill that can prove a watchdog has its own hint. One without a lease would fail the drill.
-    drillable = {path.victim for path in fencing.paths if path.path.agent != WATCHDOG}
+    failed = {(path.victim, path.path.method) for path in fencing.paths if path.path.proof is Proof.FAILED}
     for node in fencing.nodes if len(fencing.nodes) > 1 else ():
         if node.victim or node.is_exempt:
             continue
@@ -103,6 +100,11 @@ def find_unproven_fencing(fencing: FenceReport) -> Iterator[Problem]:
             subjects=(node.name,),
             node=node.name,
         )
+        undrilled = [
+            method.name
+            for method in node.methods
+            if method.proof is Proof.UNPROVEN and (node.name, method.name) not in failed
+        ]
         if not node.has_methods:
             yield replace(
                 base,
@@ -135,11 +137,12 @@ def find_unproven_fencing(fencing: FenceReport) -> Iterator[Problem]:
                 cure=("standfast", "fence", "check"),
                 remedy=Remedy(RemedyOperation.CHECK_FENCING.value),
             )
-        elif node.name in drillable - proven and node.how == "none":
+        elif node.name in checked and undrilled:
             yield replace(
                 base,
-                text=f"the fence device of {node.name} has not been verified to power off the correct node",
-                state="fence device not verified to power off the correct node",
+                text=f'fence method "{undrilled[0]}" of {node.name} has not passed a drill',
+                state="fencing has not passed a drill",
+                risk="a failover may not happen, or a service may run twice if the wrong machine is switched off",
                 cure=("standfast", "fence", "drill", node.name, "--yes"),
                 remedy=Remedy(RemedyOperation.DRILL_FENCING.value, (node.name,)),
             )

@@ -117,7 +117,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
         _NODE, "--without --may-stop --limit --force", requires="--reboot --no-wait", dry_run="-n",
     )),
     ("standfast fence check", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
-    ("standfast fence drill", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
+    ("standfast fence drill", RemoteForm(_NODE, f"<node> --method {_ANY_FENCE}")),
     ("standfast fence node", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),
     ("standfast fence unfence", RemoteForm(_NODE, "<node> --json", dry_run="-n")),
     ("standfast fence confirm", RemoteForm(_NODE, f"<node> {_ANY_FENCE}")),

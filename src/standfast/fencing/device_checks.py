@@ -5,12 +5,10 @@ A device that failed its check is still tried, unless it reported a running node
 
 from collections.abc import Collection
 
-from msgspec import Struct, json
+from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.checksums import compute_checksum
 from standfast.conf.model import Cluster, ClusterNode, FenceStep
-from standfast.conf.redact import redact_arguments
 from standfast.fencing.device_trust import DeviceEvidence
 from standfast.ids import NodeId
 from standfast.wire.control.fencing import FencePath, Proof
@@ -19,21 +17,6 @@ DEVICE_CHECK_INTERVAL_S = 3_600  # interval between automatic device checks on e
 DEVICE_RECHECK_INTERVAL_S = 300  # shorter interval while a device is failing, to notice a repair
 SLOT_S = 20  # each node checks in its own time slot, because some devices allow only one session
 PATHS_MAX = 1_000  # limit for all reports together, since they are sent to every joining node
-_SHARES_POWER = frozenset(  # BMCs that lose power together with the node that they fence
-    {
-        *("fence_ipmilan", "fence_ipmilanplus", "fence_idrac", "fence_drac", "fence_drac5", "fence_imm"),
-        *(
-            "fence_ilo",
-            "fence_ilo2",
-            "fence_ilo3",
-            "fence_ilo4",
-            "fence_ilo5",
-            "fence_ilo_mp",
-            "fence_ilo_ssh",
-        ),
-        *("fence_ilo3_ssh", "fence_ilo4_ssh", "fence_ilo5_ssh", "fence_rsa", "fence_rsb", "fence_redfish"),
-    }
-)
 
 
 class CheckReport(Struct, frozen=True, kw_only=True):
@@ -79,12 +62,6 @@ def _group_steps_by_device(config: Cluster) -> dict[tuple[NodeId, str], list[Fen
     return steps
 
 
-def compute_step_digest(step: FenceStep) -> str:
-    """Return a digest of a device's settings for one node. It leaves out secrets, since any user may read it."""
-    settings = (step.agent, sorted(redact_arguments(step.arguments, "device")))
-    return compute_checksum(json.encode(settings), size=8)
-
-
 def replace_check_report(reports: tuple[CheckReport, ...], report: CheckReport) -> tuple[CheckReport, ...]:
     """Return the reports with `report` replacing the previous one from the same node."""
     others = (r for r in reports if r.by != report.by)
@@ -93,10 +70,11 @@ def replace_check_report(reports: tuple[CheckReport, ...], report: CheckReport) 
 
 def truncate_check_results(paths: Collection[FencePath], nodes: int) -> tuple[FencePath, ...]:
     """Deduplicate the paths and limit them to one node's share of PATHS_MAX, keeping the worst results."""
-    order = (Proof.FAILED, Proof.UNPROVEN, Proof.PROVEN)
     once = tuple(dict.fromkeys(paths))
     limit = PATHS_MAX // nodes
-    return once if len(once) <= limit else tuple(sorted(once, key=lambda p: order.index(p.proof))[:limit])
+    return (
+        once if len(once) <= limit else tuple(sorted(once, key=lambda p: p.proof is not Proof.FAILED)[:limit])
+    )
 
 
 def is_check_due(last: CheckReport | None, *, asked: int, version: int, now_s: int, joined_s: int) -> bool:
@@ -204,9 +182,3 @@ def _describe_remaining_methods(node: ClusterNode, reports: tuple[CheckReport, .
     if working:
         return f'{node.name} can still be fenced by method "{min(working)}"'
     return f"fencing {node.name} may fail"
-
-
-def has_only_bmc_fencing(node: ClusterNode) -> bool:
-    """Return True if all fence methods of the node rely on a BMC that loses power together with the node."""
-    agents = [step.agent.rpartition("/")[2] for method in node.methods for step in method.steps]
-    return bool(agents) and all(agent in _SHARES_POWER for agent in agents)

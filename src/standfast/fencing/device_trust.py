@@ -10,7 +10,7 @@ from msgspec import Struct, json
 
 from standfast.checksums import compute_checksum
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, WATCHDOG, agent_name
-from standfast.conf.fencing.fence_effects import OffProof, get_fence_effect
+from standfast.conf.fencing.fence_effects import DeviceKind, OffProof, get_fence_effect
 from standfast.conf.fencing.fence_option_names import (
     ACTION_KEYS,
     ADDRESS_KEYS,
@@ -178,6 +178,10 @@ def list_wrong_machine_evidence(
     instead = (
         f", and {', '.join(cluster_node.name for cluster_node in lost)} went down instead" if lost else ""
     )
+    # The outlet may be the right one, and feed only one of two power supplies.
+    supplies = "" if lost else "put the outlets of all its power supplies into one method, or "
+    if not any(get_fence_effect(step).kind is DeviceKind.OUTLET for step in steps):
+        supplies = ""
     agents = {step.agent for step in steps}
     wrong = [(node, step) for step in steps] + [
         (cluster_node, step)
@@ -192,7 +196,7 @@ def list_wrong_machine_evidence(
             step,
             EvidenceKind.WRONG_MACHINE,
             f"{node.name} kept running when it was fenced{instead}; "
-            f"correct the plugs, addresses or cables, then run: standfast fence drill {cluster_node.name}",
+            f"{supplies}correct the plugs, addresses or cables, then run: standfast fence drill {cluster_node.name}",
         )
         for cluster_node, step in wrong
     )

@@ -3,7 +3,9 @@
 from msgspec import Struct, json
 
 from standfast.checksums import compute_checksum
+from standfast.conf.fencing.fence_agent_quirks import MANUAL, WATCHDOG, agent_name
 from standfast.conf.fencing.fence_option_names import PASSWORD_KEYS, normalize_option_name
+from standfast.conf.fencing.self_fencing import is_self_fencing
 from standfast.conf.model import Arguments, FenceMethod
 from standfast.conf.redact import redact_arguments
 
@@ -21,6 +23,15 @@ class DrillResult(Struct, frozen=True, kw_only=True):
     digest: str
     cut_ms: int = 0
     failure: str = ""
+
+
+def can_be_drilled(method: FenceMethod) -> bool:
+    """Return False if a method cannot fence a healthy node by itself.
+
+    It may wait for an operator, for a crash dump, or for a watchdog without a lease, which a member keeps feeding.
+    """
+    agents = {agent_name(step.agent) for step in method.steps if not is_self_fencing(step)}
+    return bool(method.steps) and agents.isdisjoint({*MANUAL, WATCHDOG, "fence_kdump"})
 
 
 def list_tested_settings(method: FenceMethod) -> list[tuple[str, Arguments]]:

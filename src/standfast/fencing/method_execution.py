@@ -17,7 +17,7 @@ from standfast.fencing.device_trust import (
     is_power_device,
 )
 from standfast.fencing.method import DeviceTask, MethodTasks
-from standfast.fencing.plug_identity import PlugMatch, get_configured_plugs, identify_plug_owner
+from standfast.fencing.plug_identity import find_other_owner, get_configured_plugs
 from standfast.wire.control.fencing import Result
 
 STATUS, LIST, REBOOT = "status", "list", "reboot"
@@ -241,7 +241,7 @@ def _check_plug_owner(
     if not plugs or not task.names_plugs:
         return ""
     answer = yield DeviceCommand(task=task, action=LIST)
-    verdict, name = identify_plug_owner(answer.output, plugs, victim, others)
-    if answer.reason or verdict is not PlugMatch.OTHER:
+    name = find_other_owner(answer.output, plugs, victim, others)
+    if answer.reason or not name:
         return ""
     return describe_plug_mismatch(task, plugs, name, victim)

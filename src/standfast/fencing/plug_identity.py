@@ -1,24 +1,15 @@
-"""Verifies that a plug belongs to the victim by comparing its label on the device with the node names.
+"""Detects a plug that its device labels with the name of another node than the one to be fenced.
 
-This detects swapped cables before a healthy node is switched off instead of the failed one.
+This finds swapped cables before a healthy node is switched off. The right label proves nothing; only a drill does.
 """
 
 import re
 from collections.abc import Collection
-from enum import StrEnum
 
 from standfast.conf.fencing.fence_option_names import PLUG_KEYS, normalize_option_name
 from standfast.conf.model import Arguments
 
 _PARTS = re.compile(r"[^\w.-]+")
-
-
-class PlugMatch(StrEnum):
-    """The result of comparing a plug's label with the node names."""
-
-    PROVEN = "proven"  # the label names the victim
-    UNPROVEN = "unproven"  # the label names no node
-    OTHER = "other"  # the label names another node
 
 
 def get_configured_plugs(arguments: Arguments) -> tuple[str, ...]:
@@ -34,24 +25,18 @@ def get_configured_plugs(arguments: Arguments) -> tuple[str, ...]:
     return tuple(plug.strip() for plug in plugs.split(",") if plug.strip())
 
 
-def identify_plug_owner(
-    listing: str, plugs: tuple[str, ...], victim: str, others: Collection[str]
-) -> tuple[PlugMatch, str]:
-    """Check the plugs against an agent's `list` output (`PLUG,NAME` lines); return the result and the node named."""
-    names = dict(_parse_plug_line(line) for line in listing.splitlines() if line.strip())
-    verdicts: list[PlugMatch] = []
+def find_other_owner(listing: str, plugs: tuple[str, ...], victim: str, others: Collection[str]) -> str:
+    """Return the other node after which one of the victim's plugs is named, or "".
+
+    `listing` is the output of an agent's `list` action, with one line `PLUG,LABEL` for each plug.
+    """
+    labels = dict(_parse_plug_line(line) for line in listing.splitlines() if line.strip())
     for plug in plugs:
-        said = (names.get(plug, ""), plug)
-        if any(_refers_to_node(words, victim) for words in said):
-            verdicts.append(PlugMatch.PROVEN)
-            continue
-        for other in sorted(others):
-            if any(_refers_to_node(words, other) for words in said):
-                return PlugMatch.OTHER, other
-        verdicts.append(PlugMatch.UNPROVEN)
-    if verdicts and all(verdict is PlugMatch.PROVEN for verdict in verdicts):
-        return PlugMatch.PROVEN, victim
-    return PlugMatch.UNPROVEN, ""
+        words = _PARTS.split(f"{labels.get(plug, '')} {plug}".casefold())
+        owners = {owner for word in words for owner in _find_named_nodes(word, (victim, *others))}
+        if owners and victim not in owners:
+            return min(owners)
+    return ""
 
 
 def _parse_plug_line(line: str) -> tuple[str, str]:
@@ -59,12 +44,12 @@ def _parse_plug_line(line: str) -> tuple[str, str]:
     return plug.strip(), name.partition(",")[0].strip()
 
 
-def _refers_to_node(words: str, node: str) -> bool:
-    """Return True if a plug label, such as "vapp1 psu-2" or "VAPP1_a", refers to this node."""
-    short = node.partition(".")[0].casefold()
-    for word in _PARTS.split(words.casefold()):
-        if word == node.casefold() or word.partition(".")[0] == short:
-            return True
-        if word.startswith(short) and word[len(short) : len(short) + 1] in {"-", "_"}:
-            return True
-    return False
+def _find_named_nodes(word: str, nodes: Collection[str]) -> list[str]:
+    """Return the nodes that a word of a label names. Whole names are compared, and either may lack its domain."""
+    if exact := [node for node in nodes if node.casefold() == word]:
+        return exact
+    return [
+        node
+        for node in nodes
+        if word == node.casefold().partition(".")[0] or node.casefold() == word.partition(".")[0]
+    ]

@@ -50,7 +50,7 @@ def run_test(conf: Path, *options: str) -> subprocess.CompletedProcess[str]:
 def test_devices_are_only_queried_and_each_defect_is_named(conf: Path) -> None:
     result = run_test(conf, "--json")
     paths = [row["path"] for row in json.loads(result.stdout)]
-    assert (result.returncode, [path["proof"] for path in paths]) == (1, ["proven", *["failed"] * 3])
+    assert (result.returncode, [path["proof"] for path in paths]) == (1, ["unproven", *["failed"] * 3])
     assert "vapp1" in paths[1]["text"]
     assert "reports the running node vapp3 as off" in paths[2]["text"]
     assert "Login as" in paths[3]["text"]

@@ -25,11 +25,11 @@ from standfast.conf.edit.element_paths import get_display_name
 from standfast.conf.edit.fence_edits import FenceDeviceSpec
 from standfast.conf.edit.named_edits import list_nodes
 from standfast.conf.fencing.fence_agent_quirks import is_fabric_fencing
-from standfast.conf.fencing.probe_methods import list_probe_methods
 from standfast.conf.redact import redact_document
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.values import read_integer
 from standfast.errors import ConfError
+from standfast.fencing.drill_result import can_be_drilled
 
 PROGRAM = "standfast fence device"
 _DEVICE = Argument("<device>", "The name of the device")
@@ -60,7 +60,8 @@ _OPTIONS = (
 _DESCRIPTION = """\
 Without --node, the device fences all nodes. Without --method or --level, it is tried \
 after a node's existing methods have failed. \
-Test it with "standfast fence check".
+Without --method, a second PDU joins the method of the first, since it feeds another power supply. \
+Prove the device with "standfast fence drill".
 
   standfast fence device add bmc fence_ipmilan username=admin password@- \\
       --node node1 ip=10.1.4.11 --node node2 ip=10.1.4.12"""
@@ -86,21 +87,27 @@ def _add_device(args: Invocation, *_: object) -> int:
 
     status = run_edit(args, add)
     is_active = status == 0 and not args.dry_run and args.conf_file is None
-    if is_active and not args.json and _could_use_power_probe(edited[-1], spec.name):
+    if is_active and not args.json and (names := _list_nodes_to_drill(edited[-1], spec.name)):
         args.print_line(
-            "This device can also speed up the failover after a power loss. After a drill, turn that on with: "
-            "standfast config set power_probe=1"
+            f"Only a drill proves this device. For each of {', '.join(names)}, put the node in standby, "
+            "and run on another node: standfast fence drill NODE"
         )
     return status
 
 
-def _could_use_power_probe(conf: Document, device: str) -> bool:
-    """Return True if the power probe is off, although it could ask this device."""
-    cluster = build_cluster(conf.root)
-    if cluster.fence_daemon.power_probe or len(cluster.nodes) == 1:
-        return False
-    methods = (method for node in cluster.nodes for method in list_probe_methods(node))
-    return any(step.device == device for method in methods for step in method.steps)
+def _list_nodes_to_drill(conf: Document, device: str) -> list[str]:
+    """Return the nodes on which a drill can test this device."""
+    nodes = build_cluster(conf.root).nodes
+    return [
+        node.name
+        for node in (nodes if len(nodes) > 1 else ())
+        if any(
+            step.device == device
+            for method in node.methods
+            if can_be_drilled(method)
+            for step in method.steps
+        )
+    ]
 
 
 @Command(f"{PROGRAM} set", _DEVICE, SETTINGS, *_OPTIONS)

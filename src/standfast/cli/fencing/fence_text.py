@@ -103,8 +103,14 @@ def render_device_check_results(report: FenceReport, victim: str | None, *, with
     ]
     notes = [*dict.fromkeys(_describe_path_problem(p) for p in paths if p.path.text)]
     notes += [
-        f"{name}: its only fence device loses power with the node; add another method"
+        f"{name}: its BMC or hypervisor can fail together with it; add a method that depends on neither"
         for name in dict.fromkeys(p.victim for p in paths if p.shares_power)
+    ]
+    notes += [
+        f'{row.name}: method "{method.name}" has not passed a drill; run: standfast fence drill {row.name}'
+        for row in report.nodes
+        for method in row.methods
+        if method.proof is not Proof.PROVEN and victim in (None, row.name)
     ]
     notes += [f"{name} has not checked every device of cluster.conf yet" for name in report.missing]
     notes += [

@@ -9,7 +9,6 @@ from standfast.cli.fencing import fence_text
 from standfast.cli.rhcs.fence_ack_manual import prompt_for_confirmation
 from standfast.cli.rhcs.fence_node import render_result
 from standfast.command_line.declaration import JSON, YES, Argument, Command, Invocation, Option
-from standfast.conf.fencing.fence_agent_quirks import WATCHDOG
 from standfast.errors import UnreachableError
 from standfast.linux.waiting import pause
 from standfast.operations.daemon_client import (
@@ -28,7 +27,7 @@ POLL_S = 1.0  # polling interval
 
 
 WARNING = """\
-About to switch {node} off to test its fence devices. Anything running on it outside the cluster will be killed.
+About to switch {node} off, once with each of its fence methods. Anything running on it outside the cluster will be killed.
 """
 
 Sleep = Callable[[float], None]
@@ -119,17 +118,54 @@ def render_fencing_explanation(of: NodeFencingStatus) -> str:
 @Command(
     f"{PROGRAM} drill",
     Argument("<node>"),
+    Option("--method <name>", "Test only this fence method", default=""),
     YES,
-    description="Really fences the node, reports how long that took, and waits for the node to rejoin.",
+    description="Really fences the node with each of its fence methods in turn, and waits for it to rejoin each time.",
+    exit_status="0 if every tested method is proven, otherwise 1.",
 )
 def _run_drill(args: Invocation, ask: DaemonRequestSender, sleep: Sleep = pause) -> int:
-    node, out = args.node, args.out
-    if not args.yes and not _confirm_drill(ask, node, out, args.stdin):
-        out.write("Aborted.\n")
+    if not args.yes and not _confirm_drill(ask, args.node, args.out, args.stdin):
+        args.out.write("Aborted.\n")
         return 1
-    before = _find_last_fencing(_fetch_report(ask, fencing.GetFencing()), node)
-    args.print_note(f"fencing {node}, and waiting for it to go down", PROGRAM)
-    answer = ask(fencing.FenceNode(nodename=node, drill=True))
+    report = _fetch_report(ask, fencing.GetFencing())
+    node, members = _resolve_node_name(report, args.node), set(report.members)
+    methods, status = _select_methods(report, node, args.method), 0
+    for method in methods:
+        if not members.issubset(report.members):
+            args.out.write("The drill has stopped, because a node is down; see: standfast status\n")
+            return 1
+        before = _find_last_fencing(report, node)
+        is_fenced = _fence_with_method(args, ask, node, method)
+        if is_fenced and not _wait_for_rejoin(args.out, ask, node, before, sleep):
+            return 1
+        report = _fetch_report(ask, fencing.GetFencing())
+        if not is_fenced or _report_missing_proof(args.out, report, node, method):
+            status = 1
+    return status
+
+
+def _select_methods(report: fencing.FenceReport, node: str, name: str) -> list[fencing.MethodReport]:
+    """Return the methods to drill. If none can be tested, the attempt with the first one shows why."""
+    methods = _list_methods(report, node)
+    if not name:
+        return methods or [fencing.MethodReport(number=0, name="")]
+    if selected := [method for method in methods if method.name == name]:
+        return selected
+    known = ", ".join(method.name for method in methods) or "none"
+    raise FenceRefusedError(f'{node} has no fence method "{name}" that a drill can test; available: {known}')
+
+
+def _list_methods(report: fencing.FenceReport, node: str) -> list[fencing.MethodReport]:
+    return [method for row in report.nodes if row.name == node for method in row.methods]
+
+
+def _fence_with_method(
+    args: Invocation, ask: DaemonRequestSender, node: str, method: fencing.MethodReport
+) -> bool:
+    """Fence a node with one method, print the result, and return True if the node was fenced."""
+    how = f' with method "{method.name}"' if method.name else ""
+    args.print_note(f"fencing {node}{how}, and waiting for it to go down", PROGRAM)
+    answer = ask(fencing.FenceNode(nodename=node, drill=True, method=method.number))
     if not isinstance(answer, fencing.Fenced):
         raise FenceRefusedError(describe_unexpected_response(answer))
     args.err.write(
@@ -137,35 +173,41 @@ def _run_drill(args: Invocation, ask: DaemonRequestSender, sleep: Sleep = pause)
         if args.is_brief
         else render_result(answer, "fence", 2)
     )
-    off_ms = sum(run.ms for run in answer.runs if run.action not in {"on", "enable"})
     if answer.result != "success":
-        out.write(f"{answer.nodename} could not be fenced; fix its fence devices before it fails\n")
-        return 1
-    out.write(f"{answer.nodename} was confirmed off after {off_ms / 1000:.1f} s\n")
+        args.out.write(f"{node} could not be fenced{how}; fix its fence devices before it fails\n")
+        return False
+    off_ms = sum(run.ms for run in answer.runs if run.action not in {"on", "enable"})
+    args.out.write(f"{node} was confirmed off after {off_ms / 1000:.1f} s\n")
+    return True
+
+
+def _wait_for_rejoin(
+    out: TextIO, ask: DaemonRequestSender, node: str, before: fencing.FenceRecord | None, sleep: Sleep
+) -> bool:
     out.write("Waiting for the node to rejoin; press Ctrl-C to stop waiting\n")
     out.flush()
     for look in range(int(REJOIN_S_MAX / POLL_S)):
-        if has_rejoined(ask, answer.nodename, before):
-            out.write(f"{answer.nodename} rejoined after {look * POLL_S:.0f} s\n")
-            return _report_unproven_watchdog(ask, answer, out)
+        if has_rejoined(ask, node, before):
+            out.write(f"{node} rejoined after {look * POLL_S:.0f} s\n")
+            return True
         sleep(POLL_S)
-    out.write(f"{answer.nodename} did not rejoin within {REJOIN_S_MAX} s; check its console\n")
-    return 1
+    out.write(f"{node} did not rejoin within {REJOIN_S_MAX} s; check its console\n")
+    return False
 
 
-def _report_unproven_watchdog(ask: DaemonRequestSender, drill: fencing.Fenced, out: TextIO) -> int:
-    """Say so if a drill has left a node's watchdog unproven, and return the drill's exit status."""
-    node = drill.nodename
-    if not drill.runs or drill.runs[-1].agent != WATCHDOG:
-        return 0
-    rows = _fetch_report(ask, fencing.GetFencing()).nodes
-    if not any(row.needs_watchdog_drill for row in rows if row.name == node):
-        return 0
-    out.write(
-        f"The watchdog of {node} is still unproven, because the node went down before its lease had expired; "
-        f"repeat the test with: standfast fence drill {node}\n"
-    )
-    return 1
+def _report_missing_proof(
+    out: TextIO, report: fencing.FenceReport, node: str, drilled: fencing.MethodReport
+) -> bool:
+    """Say so and return True if a method has fenced a node in a drill, but is not proven."""
+    for method in _list_methods(report, node):
+        if method.number == drilled.number and method.proof is not fencing.Proof.PROVEN:
+            cause = method.failure or f"something else may have taken {node} down"
+            out.write(
+                f'Method "{method.name}" is still unproven, because {cause}; '
+                f"repeat the test with: standfast fence drill {node}\n"
+            )
+            return True
+    return False
 
 
 def has_rejoined(ask: DaemonRequestSender, node: str, before: fencing.FenceRecord | None) -> bool:

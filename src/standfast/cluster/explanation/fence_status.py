@@ -8,6 +8,7 @@ from standfast.cluster.explanation.status_warnings import (
 )
 from standfast.cluster.explanation.victim_text import describe_victim, is_due_without_method
 from standfast.cluster.fencing.distrusted_devices import list_check_reports, list_distrusted_devices
+from standfast.cluster.fencing.method_drills import list_method_reports
 from standfast.cluster.fencing.offline_nodes import (
     find_pending_victim,
     is_exempt_from_fencing,
@@ -18,10 +19,10 @@ from standfast.cluster.fencing.watchdog_proof import needs_watchdog_drill
 from standfast.cluster.participant import Participant
 from standfast.cluster.replication.replica import get_coordinator, has_epoch_begun
 from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.conf.fencing.fence_effects import find_shared_failure
 from standfast.conf.fencing.fence_option_names import GIVES_BACK
 from standfast.fencing.device_checks import (
     CheckReport,
-    has_only_bmc_fencing,
     is_report_complete,
 )
 from standfast.fencing.record import Fencing
@@ -163,6 +164,7 @@ def _build_node_rows(state: ClusterState, members: tuple[NodeId, ...]) -> tuple[
             # A defective watchdog is reported as a distrusted device instead.
             needs_watchdog_drill=needs_watchdog_drill(state, node)
             and not list_distrusted_devices(state, node.nodeid),
+            methods=list_method_reports(state, node),
         )
         for node in sorted(state.config.nodes, key=lambda node: node.nodeid)
     )
@@ -187,15 +189,23 @@ def _build_device_check_reports(
         (failure.nodeid, failure.device): failure
         for failure in (*list_unresolved_device_failures(state, state.fence.reports), *current)
     }
+    drills = {
+        (node.nodeid, method.name): method.failure
+        for node in state.config.nodes
+        for method in list_method_reports(state, node)
+    }
 
     def apply_failure(path: FencePath) -> FencePath:
-        """Let a failed fencing override a check, which only shows that the device responds."""
-        failure = failures.get((path.victim, path.device))
-        if failure is None or path.proof is Proof.FAILED:
+        """Let a failed fencing or drill override a check, which only shows that the device responds."""
+        if path.proof is Proof.FAILED:
             return path
-        return replace(path, proof=Proof.FAILED, text=f"the last fencing failed: {failure.said}")
+        if failure := failures.get((path.victim, path.device)):
+            return replace(path, proof=Proof.FAILED, text=f"the last fencing failed: {failure.said}")
+        if cause := drills.get((path.victim, path.method)):
+            return replace(path, proof=Proof.FAILED, text=f"the last drill failed: {cause}")
+        return path
 
-    sharing = {node.nodeid for node in state.config.nodes if has_only_bmc_fencing(node)}
+    sharing = {node.nodeid for node in state.config.nodes if find_shared_failure(node)}
     return tuple(
         PathReport(
             by=state.name_of(report.by),

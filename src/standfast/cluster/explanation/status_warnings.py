@@ -15,6 +15,7 @@ from standfast.cluster.explanation.service_reason import describe_handover_wait,
 from standfast.cluster.explanation.victim_text import describe_unstopped_services
 from standfast.cluster.explanation.watchdog_status import list_watchdog_warnings
 from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
+from standfast.cluster.fencing.method_drills import list_method_reports
 from standfast.cluster.fencing.offline_nodes import find_pending_victim
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.participant import Participant
@@ -40,6 +41,8 @@ from standfast.wire.health import (
     OverdueAction,
     Problem,
     ProblemKind,
+    Remedy,
+    RemedyOperation,
     Severity,
     WarningFields,
 )
@@ -135,7 +138,7 @@ def get_node_releases(session: Session) -> dict[NodeId, str]:
 
 
 def list_device_problems(state: ClusterState, reports: tuple[CheckReport, ...], time_s: int) -> list[Problem]:
-    """Return a problem for each fence device that has failed its check or a real fencing, or is distrusted."""
+    """Return a problem for each fence device that has failed its check, a drill or a real fencing, or is distrusted."""
     checks = describe_failing_devices(state.config.nodes, reports).items()
     distrusted = [
         (node, device)
@@ -143,7 +146,7 @@ def list_device_problems(state: ClusterState, reports: tuple[CheckReport, ...], 
         for device in list_distrusted_devices(state, node.nodeid)
     ]
     shown = {(node.name, evidence.device, evidence.text) for node, evidence in distrusted}
-    return [
+    problems = [
         *(
             build_device_problem(node, device, "check failed", said, text)
             for (node, _, device, said), text in checks
@@ -161,6 +164,23 @@ def list_device_problems(state: ClusterState, reports: tuple[CheckReport, ...], 
         ),
         *_list_failed_fencings(state, time_s),
     ]
+    return [*problems, *_list_failed_drills(state, {(problem.node, problem.about) for problem in problems})]
+
+
+def _list_failed_drills(state: ClusterState, reported: set[tuple[str, str]]) -> Iterator[Problem]:
+    """Yield the methods whose last drill has failed, unless `reported` has their node with one of their devices."""
+    for node in state.config.nodes:
+        for method in list_method_reports(state, node):
+            devices = [step.device for step in node.methods[method.number].steps]
+            if method.failure and reported.isdisjoint((node.name, device) for device in devices):
+                text = (
+                    f'method "{method.name}" failed to fence {node.name} in its last drill: {method.failure}'
+                )
+                yield replace(
+                    build_device_problem(node.name, devices[0], "drill failed", method.failure, text),
+                    cure=("standfast", "fence", "drill", node.name, "--yes"),
+                    remedy=Remedy(RemedyOperation.DRILL_FENCING.value, (node.name,)),
+                )
 
 
 def list_unresolved_device_failures(

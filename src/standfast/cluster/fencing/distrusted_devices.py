@@ -5,11 +5,8 @@ from collections.abc import Collection, Iterable
 from msgspec import json
 from msgspec.structs import asdict, replace
 
-from standfast.cluster.fencing.watchdog_proof import (
-    find_lease_step,
-    is_watchdog_proven,
-    record_watchdog_proof,
-)
+from standfast.cluster.fencing.method_drills import list_method_reports
+from standfast.cluster.fencing.watchdog_proof import record_watchdog_proof
 from standfast.cluster.replication.releases import reset_newer_protocol_fields
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import (
@@ -34,8 +31,10 @@ from standfast.fencing.device_trust import (
     select_retested,
     update_distrust,
 )
+from standfast.fencing.requested_fencing import Cut
 from standfast.ids import NodeId
 from standfast.wire.control.fencing import FencePath, Proof
+from standfast.wire.protocol_versions import METHOD_DRILLS_SINCE
 
 
 class _StoredEvidence(DeviceEvidence, frozen=True, kw_only=True):
@@ -85,22 +84,26 @@ def distrust_after_requester_loss(
         node, requester, member = state.node(cut.nodeid), state.node(lost), state.member(cut.nodeid)
         has_survived = cut.nodeid in synced and member is not None and member.incarnation == cut.incarnation
         if node and requester and has_survived and cut.by == lost and cut.until_ms is None:
-            steps = _list_switched_steps(state, node, lost, is_drill=cut.drill)
+            steps = _list_switched_steps(state, node, cut)
             state = record_device_evidence(state, list_wrong_machine_evidence(node, steps, (requester,)))
     return state
 
 
-def _list_switched_steps(
-    state: ClusterState, node: ClusterNode, by: NodeId, *, is_drill: bool
-) -> list[FenceStep]:
-    """Return the power devices that node `by` has presumably used: those up to the first method without a known fault."""
+def _list_switched_steps(state: ClusterState, node: ClusterNode, cut: Cut) -> list[FenceStep]:
+    """Return the power devices that a request has presumably used.
+
+    Those are the devices of the drilled method, or else all up to the first method without a known fault.
+    """
     known = list_distrusted_devices(state, node.nodeid)
     retested = select_retested(known)
-    paths = (path for report in state.fence.reports if report.by == by for path in report.paths)
+    paths = (path for report in state.fence.reports if report.by == cut.by for path in report.paths)
     failed = {path.method for path in paths if path.victim == node.nodeid and path.proof is Proof.FAILED}
     fabric = {step.device for step in node.unfence}
     steps: list[FenceStep] = []
-    for _, method in order_methods(node.methods, retested, is_drill=is_drill):
+    methods = node.methods
+    if cut.drill and state.protocol >= METHOD_DRILLS_SINCE:
+        methods = methods[cut.method : cut.method + 1]
+    for _, method in order_methods(methods, retested, is_drill=cut.drill):
         if not explain_distrusted_method(
             [evidence for evidence in known if evidence not in retested], method.steps
         ):
@@ -127,19 +130,22 @@ def list_distrusted_devices(state: ClusterState | None, nodeid: NodeId) -> tuple
 def list_check_reports(state: ClusterState, present: Collection[NodeId]) -> tuple[CheckReport, ...]:
     """Return the current device checks of these nodes.
 
-    A distrusted device has failed, even if it responded. A watchdog is proven by its drill, which no check can repeat.
+    A distrusted device has failed, even if it responded. A device is proven only by the drill of its method.
     """
     nodes, fence = state.config.nodes, state.fence
+    if not fence.reports:
+        return ()
     texts = {
         (device.nodeid, device.device): device.text
         for node in nodes
         for device in list_distrusted_devices(state, node.nodeid)
     }
 
-    drilled = {
-        (node.nodeid, step.device)
+    proven = {
+        (node.nodeid, method.name)
         for node in nodes
-        if (step := find_lease_step(node)) is not None and is_watchdog_proven(state, node.nodeid)
+        for method in list_method_reports(state, node)
+        if method.proof is Proof.PROVEN
     }
 
     def apply_evidence(path: FencePath) -> FencePath:
@@ -148,7 +154,8 @@ def list_check_reports(state: ClusterState, present: Collection[NodeId]) -> tupl
             return path
         if key in texts:
             return replace(path, proof=Proof.FAILED, text=texts[key])
-        return replace(path, proof=Proof.PROVEN, text="") if key in drilled else path
+        is_proven = (path.victim, path.method) in proven and not path.text
+        return replace(path, proof=Proof.PROVEN if is_proven else Proof.UNPROVEN)
 
     reports = filter_current_reports(nodes, present, fence.reports, fence.device_changes)
     return tuple(replace(report, paths=tuple(map(apply_evidence, report.paths))) for report in reports)

@@ -6,13 +6,22 @@ power supplies. A result applies for as long as the method has the settings with
 
 from collections.abc import Iterable
 
+from msgspec.structs import replace
+
+from standfast.cluster.fencing.watchdog_proof import find_lease_step, is_watchdog_proven
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import METHOD_DRILLS, StoredRecord, decode_value, get_record
 from standfast.cluster.store.store_replication import write_record_if_changed
 from standfast.cluster.store.stored_text import encode_stored_text
-from standfast.conf.model import Cluster, FenceMethod
-from standfast.fencing.drill_result import DrillResult, compute_method_digest, list_tested_settings
+from standfast.conf.model import Cluster, ClusterNode, FenceMethod
+from standfast.fencing.drill_result import (
+    DrillResult,
+    can_be_drilled,
+    compute_method_digest,
+    list_tested_settings,
+)
 from standfast.ids import NodeId
+from standfast.wire.control.fencing import MethodReport, Proof
 from standfast.wire.protocol_versions import METHOD_DRILLS_SINCE
 
 
@@ -20,6 +29,29 @@ def find_drill_result(state: ClusterState, nodeid: NodeId, method: FenceMethod) 
     """Return the last drill of one of a node's methods with its present settings, or None if it has had none."""
     results = _read_results(state, nodeid)
     return results.get(compute_method_digest(method)) if results else None
+
+
+def has_drill_results(state: ClusterState, nodeid: NodeId) -> bool:
+    """Return True if a drill of the node is stored, with any settings. This takes no time, unlike the other queries."""
+    return bool(get_record(state.store, METHOD_DRILLS, str(nodeid)).value)
+
+
+def list_method_reports(state: ClusterState, node: ClusterNode) -> tuple[MethodReport, ...]:
+    """Return what the drills have shown about each of a node's methods that a drill can test."""
+    reports = []
+    for number, method in enumerate(node.methods):
+        if not can_be_drilled(method):
+            continue
+        report = MethodReport(number=number, name=method.name)
+        if find_lease_step(node) in method.steps:  # that proof belongs to the watchdog's driver
+            if is_watchdog_proven(state, node.nodeid):
+                report = replace(report, proof=Proof.PROVEN)
+        elif (result := find_drill_result(state, node.nodeid, method)) is not None:
+            report = replace(
+                report, proof=Proof.FAILED if result.failure else Proof.PROVEN, failure=result.failure
+            )
+        reports.append(report)
+    return tuple(reports)
 
 
 def find_slowest_cut_ms(state: ClusterState, nodeid: NodeId) -> int:

@@ -69,11 +69,8 @@ def is_watchdog_proven(state: ClusterState, nodeid: NodeId) -> bool:
 
 
 def needs_watchdog_drill(state: ClusterState, node: ClusterNode) -> bool:
-    """Return True if a node's watchdog is unproven, and a drill would test it. A drill uses the first fence method."""
-    step = find_lease_step(node)
-    if step is None or step not in node.methods[0].steps:
-        return False
-    return not is_watchdog_proven(state, node.nodeid)
+    """Return True if a node has a watchdog that a drill could prove, and has not."""
+    return find_lease_step(node) is not None and not is_watchdog_proven(state, node.nodeid)
 
 
 def _get_driver(member: Member) -> str:

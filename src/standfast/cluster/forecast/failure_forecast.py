@@ -25,12 +25,12 @@ from standfast.cluster.forecast.redundancy import find_nodes_with_warning, has_d
 from standfast.cluster.services.readiness import describe_obstacle
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.conf.fencing.fence_effects import DeviceKind, find_shared_failure
 from standfast.conf.fencing.fence_option_names import normalize_option_name
 from standfast.conf.fencing.race import has_delay
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.conf.messaging import QuorumDisk
 from standfast.conf.policy_model import Role
-from standfast.fencing.device_checks import has_only_bmc_fencing
 from standfast.fencing.power_probe import compute_suspicion_ms
 from standfast.ids import NodeId, ServiceName
 from standfast.membership.disk_election import rank_partition
@@ -197,12 +197,13 @@ def _describe_fencing_risk(state: ClusterState, lost: NodeId, fence_forecast: Fe
     if fence_forecast.ms is None:
         return f"{name} could not be fenced: {fence_forecast.because}"
     node = state.node(lost)
-    if node is not None and has_only_bmc_fencing(node):
-        return (
-            f"if {name} loses all power, so does its fence device: its services then wait until an operator "
-            f"confirms that it is off, with: standfast fence confirm {name}"
-        )
-    return ""
+    if node is None or (kind := find_shared_failure(node)) is None:
+        return ""
+    failure = f"{name} loses all power" if kind is DeviceKind.BMC else f"the host of {name} fails"
+    return (
+        f"if {failure}, so does its fence device: its services then wait until an operator "
+        f"confirms that it is off, with: standfast fence confirm {name}; add a second fence method"
+    )
 
 
 def _list_service_outcomes(

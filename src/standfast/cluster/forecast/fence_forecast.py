@@ -8,6 +8,7 @@ from collections.abc import Collection
 from msgspec import Struct
 
 from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
+from standfast.cluster.fencing.method_drills import find_drill_result
 from standfast.cluster.state import ClusterState
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
 from standfast.conf.fencing.self_fencing import (
@@ -68,6 +69,8 @@ def _find_method_obstacle(
     distrusted = list_distrusted_devices(state, victim)
     if reason := explain_distrusted_method(distrusted, method.steps):
         return reason
+    if (drill := find_drill_result(state, victim, method)) is not None and drill.failure:
+        return f'method "{method.name}" failed its last drill: {drill.failure}'
     dead_supplies = {(evidence.device, evidence.text) for evidence in distrusted}
     devices = {step.device for step in method.steps}
     for failure in find_unresolved_failures(
@@ -114,7 +117,7 @@ def _lacks_fence_disks(state: ClusterState, victim: NodeId, by: NodeId) -> bool:
 
 
 def _estimate_duration(state: ClusterState, victim: NodeId, method: FenceMethod) -> FencingForecast:
-    """Estimate a fence method's duration from its devices' last fencing of this node, or failing that of any node."""
+    """Estimate a fence method's duration from its devices' last fencing of this node or any other, or from its drill."""
     if any(map(is_self_fencing, method.steps)):
         return FencingForecast(ms=estimate_wait_ms(state.config, victim), is_known=True)
     if any(step.agent == WATCHDOG for step in method.steps):
@@ -129,4 +132,8 @@ def _estimate_duration(state: ClusterState, victim: NodeId, method: FenceMethod)
         for number, fencing in enumerate(state.fence.history)
         if fencing.how == "agent" and devices & {run.device for run in fencing.runs}
     ]
-    return FencingForecast(ms=max(done)[2], is_known=True) if done else FencingForecast(ms=0)
+    if done:
+        return FencingForecast(ms=max(done)[2], is_known=True)
+    drill = find_drill_result(state, victim, method)
+    cut_ms = 0 if drill is None else drill.cut_ms
+    return FencingForecast(ms=cut_ms, is_known=cut_ms > 0)

@@ -21,7 +21,7 @@ from standfast.fencing.device_trust import EvidenceKind, build_evidence
 from standfast.wire.control.fencing import FencePath, Proof
 
 
-def report_check(cluster, version, proof=Proof.PROVEN):
+def report_check(cluster, version, proof=Proof.UNPROVEN):
     paths = tuple(
         FencePath(victim=victim, method="1", device="pdu", agent="fence_story", proof=proof)
         for victim in (2, 3)
@@ -91,7 +91,7 @@ def test_distrust_outlasts_later_reports_and_ends_with_a_correction() -> None:
     report_evidence(cluster, EvidenceKind.REPORTS_OFF)
     assert get_report(cluster).alarms == ('fence device "pdu" is not trusted for node3: wrong',)
     report_check(cluster, 1)
-    assert [one.path.proof for one in get_report(cluster).paths] == [Proof.PROVEN, Proof.FAILED]
+    assert [one.path.proof for one in get_report(cluster).paths] == [Proof.UNPROVEN, Proof.FAILED]
     assert get_report(cluster).alarms == ('fence device "pdu" is not trusted for node3: wrong',)
     assert forecast_fencing(cluster.state, 3, (2,)).ms is None
     change_device_of_node3(cluster)

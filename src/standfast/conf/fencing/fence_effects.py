@@ -1,4 +1,4 @@
-"""The table of fence agents: what proves that an agent has fenced a node, and whether `on` may follow.
+"""The table of fence agents: what an agent controls, what proves that it has fenced a node, and whether `on` may follow.
 
 An agent that is not listed may cut either power or access, because metadata do not always tell them apart.
 Source: fence-agents 4.12.1 and 4.16.0, and commit 08047403 for the agents that were added later.
@@ -7,9 +7,10 @@ Source: fence-agents 4.12.1 and 4.16.0, and commit 08047403 for the agents that 
 from enum import Enum, auto
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from standfast.conf.fencing.fence_option_names import normalize_option_name
-from standfast.conf.model import Cluster, FenceStep
+from standfast.conf.model import Cluster, ClusterNode, FenceStep
 from standfast.conf.syntax.values import read_flag
 
 
@@ -23,9 +24,19 @@ class OffProof(Enum):
     NOTHING = auto()  # the agent must succeed, but fences nothing
 
 
+class DeviceKind(Enum):
+    """What an agent talks to."""
+
+    BMC = auto()  # it loses power together with its server
+    HYPERVISOR = auto()  # it needs the guest's host, even through a central manager
+    OUTLET = auto()  # it switches one of possibly several power supplies
+    OTHER = auto()
+
+
 class FenceEffect(Struct, frozen=True, kw_only=True):
     """What fencing by one agent does to a node."""
 
+    kind: DeviceKind = DeviceKind.OTHER
     proof: OffProof = OffProof.STATUS
     needs_unfencing: bool = False  # the node keeps running, and asks for its access again when it joins
     may_power_on: bool = True  # False if "off" is reported while the node still runs
@@ -72,6 +83,19 @@ _EFFECTS = {
         ("fence_ilo_ssh", "fence_ilo3_ssh", "fence_ilo4_ssh", "fence_ilo5_ssh"), _UNCHECKED_CYCLE
     ),
 }
+_KINDS = {
+    DeviceKind.BMC: """alom amt amt_ws drac drac5 idrac ilo ilo2 ilo3 ilo3_ssh ilo4 ilo4_ssh ilo5 ilo5_ssh ilo_mp ilo_ssh
+        imm ipmilan ipmilanplus redfish rsa rsb""",
+    DeviceKind.HYPERVISOR: """docker esxi ldom pve vbox virsh virt vmrun vmware vmware_rest vmware_soap vmware_vi
+        vmware_vmrun xenapi xvm zvm zvmip""",
+    DeviceKind.OUTLET: """apc apc_snmp cdu cyberpower_ssh eaton_snmp eaton_ssh emerson eps epsr2 ipdu lindypdu netio
+        raritan raritan_px3 shelly_gen2 tripplite_snmp wti""",
+}
+_EFFECTS |= {
+    f"fence_{name}": replace(_EFFECTS[f"fence_{name}"], kind=kind)
+    for kind, names in _KINDS.items()
+    for name in names.split()
+}
 _EFFECTS_OF_FLAGS = {
     # It reports "off" once the network is blocked, and its `on` unblocks a machine that is still shutting down.
     ("fence_azure_arm", "network_fencing"): FenceEffect(may_power_on=False),
@@ -89,6 +113,18 @@ def get_fence_effect(step: FenceStep) -> FenceEffect:
         if effect is not None and read_flag(value.strip()) is not False:
             return effect
     return _EFFECTS.get(agent, _UNKNOWN)
+
+
+def find_shared_failure(node: ClusterNode) -> DeviceKind | None:
+    """Return BMC or HYPERVISOR if one failure can take down both a node and all its fence methods, otherwise None.
+
+    A method needs all of its devices. If a guest's fallback is its host's BMC, only a loss of power defeats both.
+    """
+    dependent = {DeviceKind.BMC, DeviceKind.HYPERVISOR}
+    kinds = [{get_fence_effect(step).kind for step in method.steps} & dependent for method in node.methods]
+    if not kinds or not all(kinds):
+        return None
+    return DeviceKind.BMC if {DeviceKind.BMC} in kinds else DeviceKind.HYPERVISOR
 
 
 def needs_sbd_daemon(cluster: Cluster, nodeid: int) -> bool:

@@ -73,7 +73,7 @@ GRADES = {
 PROOFS = {  # worst first
     Proof.FAILED: Badge("bad", "failed"),
     Proof.UNPROVEN: Badge("warn", "unproven"),
-    Proof.PROVEN: Badge("good", "responding"),
+    Proof.PROVEN: Badge("good", "proven"),
 }
 
 TASKS = {

@@ -16,7 +16,7 @@ from standfast.fencing.arguments import (
 )
 from standfast.fencing.metadata import AgentMetadata, AgentParameter, read_agent_metadata
 from standfast.fencing.method import plan_method_tasks
-from standfast.fencing.plug_identity import PlugMatch, get_configured_plugs, identify_plug_owner
+from standfast.fencing.plug_identity import find_other_owner, get_configured_plugs
 from standfast.fencing.record import AGENT_OUTPUT_CHARS_MAX, shorten_agent_output
 from standfast.fencing.watchdog_wait import add_watchdog_arguments, compute_watchdog_wait_s
 from standfast.ids import NodeId
@@ -238,23 +238,27 @@ def test_waiting_time_of_the_agents_own_counts() -> None:
 
 
 @pytest.mark.parametrize(
-    ("listing", "plugs", "verdict"),
+    ("listing", "plugs", "nodes", "owner"),
     [
-        ("1,vapp1\n2,vapp2\n", ("2",), (PlugMatch.PROVEN, "vapp2")),
-        ("1,vapp1\n\n2,VAPP2.example.com psu 1\n", ("2",), (PlugMatch.PROVEN, "vapp2")),
-        ("1,vapp2_a\n2,vapp2_b\n", ("1", "2"), (PlugMatch.PROVEN, "vapp2")),
-        ("vapp2,\nvapp1,\n", ("vapp2",), (PlugMatch.PROVEN, "vapp2")),
-        ("1,vapp2\n2,vapp1\n", ("2",), (PlugMatch.OTHER, "vapp1")),
-        ("1,vapp2\n2,vapp1-left\n", ("1", "2"), (PlugMatch.OTHER, "vapp1")),
-        ("1,Outlet 1\n2,vapp20\n", ("2",), (PlugMatch.UNPROVEN, "")),
-        ("1,vapp2\n2,\n", ("1", "2"), (PlugMatch.UNPROVEN, "")),
-        ("", (), (PlugMatch.UNPROVEN, "")),
+        ("1,vapp1\n2,vapp2\n", ("2",), "vapp2 vapp1", ""),
+        ("1,vapp2\n\n2,VAPP1.example.com psu 1\n", ("2",), "vapp2 vapp1", "vapp1"),
+        ("1,vapp2\n2,vapp1\n", ("1", "2"), "vapp2.example.com vapp1.example.com", "vapp1.example.com"),
+        ("vapp2,\nvapp1,\n", ("vapp1",), "vapp2 vapp1", "vapp1"),
+        ("2,vapp2 (was vapp1)\n", ("2",), "vapp2 vapp1", ""),
+        ("1,Outlet 1\n2,vapp10\n", ("2",), "vapp2 vapp1", ""),
+        ("2,vapp1-old\n", ("2",), "vapp2 vapp1", ""),
+        ("1,db-2\n2,db\n", ("1",), "db db-2", "db-2"),
+        ("1,db-2\n2,db\n", ("1",), "db-2 db", ""),
+        ("1,pg.west.example\n", ("1",), "pg.east.example pg.west.example", "pg.west.example"),
+        ("1,pg\n", ("1",), "pg.east.example pg.west.example", ""),
+        ("", (), "vapp2 vapp1", ""),
     ],
 )
-def test_whose_plug_it_is_follows_from_what_the_device_calls_it(
-    listing: str, plugs: tuple[str, ...], verdict: tuple[PlugMatch, str]
+def test_label_refutes_a_plug_only_by_the_whole_name_of_another_node(
+    listing: str, plugs: tuple[str, ...], nodes: str, owner: str
 ) -> None:
-    assert identify_plug_owner(listing, plugs, "vapp2", ("vapp3", "vapp1")) == verdict
+    victim, *others = nodes.split()
+    assert find_other_owner(listing, plugs, victim, others) == owner
 
 
 def test_plugs_are_the_last_ones_given() -> None:

@@ -9,8 +9,10 @@ from msgspec.structs import replace
 
 from standfast.cluster.explanation.fence_status import build_fence_report
 from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
+from standfast.cluster.fencing.watchdog_proof import find_lease_step
 from standfast.cluster.membership import get_incarnation
 from standfast.cluster.participant import Participant
+from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
 from standfast.cluster.state import (
     CheckRequest,
     ClusterState,
@@ -22,6 +24,7 @@ from standfast.cluster.state import (
     Outcome,
 )
 from standfast.cluster.storage.dlm_use import describe_recovery_obstacle
+from standfast.conf.fencing.fence_effects import OffProof, get_fence_effect
 from standfast.conf.fencing.self_fencing import is_self_fencing
 from standfast.conf.model import ClusterNode
 from standfast.fencing.device_trust import (
@@ -32,6 +35,8 @@ from standfast.fencing.device_trust import (
     list_wrong_machine_evidence,
     select_retested,
 )
+from standfast.fencing.drill_result import DrillResult, can_be_drilled, compute_method_digest
+from standfast.fencing.record import shorten_agent_output
 from standfast.fencing.watchdog_wait import add_watchdog_arguments, is_being_fenced
 from standfast.ids import Incarnation, NodeId
 from standfast.node.control.control_socket import ReplyCallback
@@ -51,6 +56,7 @@ from standfast.node.files.event_history import NodeHistory
 from standfast.wire.control import fencing
 from standfast.wire.control.protocol import Acknowledged, Failure, Progress
 from standfast.wire.operations import Code
+from standfast.wire.protocol_versions import METHOD_DRILLS_SINCE
 from standfast.wire.reasons import Reason, ReasonCode
 
 CHECK_S_MAX = 180.0  # timeout for the device checks of all nodes
@@ -169,15 +175,20 @@ class FenceHandler:
         member = None if state is None else state.member(node.nodeid)
         incarnation = None if state is None else get_incarnation(state, node.nodeid)
         retested = [] if cause else select_retested(list_distrusted_devices(state, node.nodeid))
-        if retested and (member is None or not await self._is_running(member, 0)):
-            retested = []  # the loss of a node that is already silent proves nothing about its device
+        if (retested or call.drill) and (member is None or not await self._is_running(member, 0)):
+            # The loss of a node that is already silent proves nothing about its device.
+            if call.drill:
+                text = f"{node.name} does not respond; a drill needs a healthy node"
+                reply(Failure(code="fence-refused", text=text))
+                return
+            retested = []
         because = cause or self._build_manual_fence_reason(call)
         if objection := await self._announce_manual_fencing(call, node, incarnation, because, submit):
             reply(Failure(code="fence-refused", text=objection))
             return
         self._history.add("fence.by-hand", node.name, str(cause or _REQUESTED))
         wait = WatchdogWait(node, self._get_participant().session.config, is_drill=call.drill)
-        done = await self._run_fence_methods(node, wait, never, retested)
+        done, cut_ms = await self._run_fence_methods(call, wait, never, retested)
         if done.ok:
             done = await self._compare_with_membership(node, state, done, wait, never)
         if (
@@ -187,9 +198,41 @@ class FenceHandler:
         ):
             done = replace(done, ok=False, text=text)
         answer = self._log_result("fence", node, done)
-        reporting = self._tasks.create_task(self._report_result(node, incarnation, done, because, submit))
+        drill = await self._judge_drill(node, call.method, state, done, cut_ms) if call.drill else None
+        reporting = self._tasks.create_task(
+            self._report_result(node, incarnation, done, because, submit, drill=drill)
+        )
         await asyncio.wait((reporting,), timeout=REPORT_S_MAX)
         reply(answer)
+
+    async def _judge_drill(
+        self,
+        node: ClusterNode,
+        number: int,
+        before: ClusterState | None,
+        done: FenceOperationResult,
+        cut_ms: int,
+    ) -> DrillResult | None:
+        """Return the result to store for a drilled method. None: the drill has shown nothing, or tested a watchdog."""
+        method, never = node.methods[number], asyncio.get_running_loop().create_future()
+        if before is None or not can_be_drilled(method) or find_lease_step(node) in method.steps:
+            return None
+        digest = compute_method_digest(method)
+        if not done.ok:
+            cause = done.text.removeprefix(f'method "{method.name}": ')
+            return DrillResult(digest=digest, failure=shorten_agent_output(cause) or "it failed")
+        if await self._devices.list_power_cuts(method, never):
+            has_gone_down = any(evidence.kind is EvidenceKind.RIGHT_MACHINE for evidence in done.evidence)
+            return DrillResult(digest=digest, cut_ms=cut_ms) if has_gone_down else None
+        # A node without access to its storage keeps running, but one that is told to reset itself must not.
+        must_reset = any(
+            is_self_fencing(step) or get_fence_effect(step).proof is OffProof.SBD_MESSAGE
+            for step in method.steps
+        )
+        member = before.member(node.nodeid)
+        if must_reset and member is not None and await self._is_running(member, 0):
+            return DrillResult(digest=digest, failure=f"{node.name} kept running after it was told to reset")
+        return DrillResult(digest=digest)
 
     def _log_result(self, action: str, node: ClusterNode, done: FenceOperationResult) -> fencing.Fenced:
         """Add the result of a manual fencing or unfencing to the history, and return the answer to its call."""
@@ -250,13 +293,16 @@ class FenceHandler:
 
     async def _run_fence_methods(
         self,
-        node: ClusterNode,
+        call: fencing.FenceNode,
         wait: WatchdogWait,
         cancel: asyncio.Future[None],
         retested: list[DeviceEvidence],
-    ) -> FenceOperationResult:
-        """Fence a node. Self-fencing counts only if the cluster has withheld the same lease throughout."""
-        participant = self._get_participant()
+    ) -> tuple[FenceOperationResult, int]:
+        """Fence a node, and return the result and the milliseconds until the node was reported as off.
+
+        Self-fencing counts only if the cluster has withheld the same lease throughout.
+        """
+        node, participant = wait.victim, self._get_participant()
         session, state = participant.session, participant.session.state
         is_revoked = (
             state is not None and is_active_member(participant) and is_being_fenced(state.fence, node.nodeid)
@@ -268,15 +314,25 @@ class FenceHandler:
             sender=session.me.name if is_revoked else "",
             objection="" if state is None else explain_unusable_watchdog(state, node),
         )
+        if call.drill:
+            armed = replace(armed, methods=(armed.methods[call.method],))
         self._waits.add(wait)
+        begun_s, off_s = time.monotonic(), list[float]()
         done = await self._devices.fence(
-            armed, self._list_other_node_names(node), cancel, retested=retested, is_drill=wait.is_drill
+            armed,
+            self._list_other_node_names(node),
+            cancel,
+            off=lambda _: off_s.append(time.monotonic()),  # only called if a power-on follows
+            retested=retested,
         )
+        cut_ms = int((min(off_s, default=time.monotonic()) - begun_s) * 1000)
         self._waits.remove(wait)
+        if call.drill:
+            done = replace(done, runs=tuple(replace(run, method=call.method) for run in done.runs))
         has_waited = done.ok and any(map(is_self_fencing, node.methods[done.runs[-1].method].steps))
         if has_waited and wait.objection:
-            return FenceOperationResult(ok=False, text=wait.objection, runs=done.runs)
-        return done
+            return FenceOperationResult(ok=False, text=wait.objection, runs=done.runs), cut_ms
+        return done, cut_ms
 
     def _check_fence_call(self, call: fencing.FenceNode, node: ClusterNode | None) -> Failure | None:
         if node is None:
@@ -292,6 +348,8 @@ class FenceHandler:
         member = None if state is None else state.member(node.nodeid)
         if state is None or member is None or member.status is not MemberStatus.ONLINE:
             text = f"{node.name} is not a member; a drill needs a healthy node"
+            return Failure(code="fence-refused", text=text)
+        if text := _explain_unavailable_method(state, node, call.method):
             return Failure(code="fence-refused", text=text)
         if debugged := next((r.name for r in state.services if r.debug_node == node.nodeid), None):
             text = f"{debugged} may be running on {node.name}; stop it first with: standfast service disable {debugged}"
@@ -332,6 +390,7 @@ class FenceHandler:
                 incarnation=incarnation,
                 because=because,
                 drill=call.drill,
+                method=call.method,
             )
 
         with suppress(TimeoutError):
@@ -347,6 +406,8 @@ class FenceHandler:
         done: FenceOperationResult,
         because: Reason,
         submit: SubmitRequest,
+        *,
+        drill: DrillResult | None,
     ) -> None:
         """Report a manual fencing's result once the cluster is quorate. Until then, no other node fences the victim."""
 
@@ -361,6 +422,7 @@ class FenceHandler:
                 because=because,
                 failed=not done.ok,
                 evidence=done.evidence,
+                drill_result=drill,
             )
 
         while (await _submit_and_wait(submit, request)).code in {Code.NO_QUORUM, Code.AGAIN}:
@@ -396,6 +458,15 @@ class FenceHandler:
         nodes = self._get_nodes()
         wanted = self._me if name is None else find_node(((n.name, n.nodeid) for n in nodes), name)
         return next((n for n in nodes if n.nodeid == wanted), None)
+
+
+def _explain_unavailable_method(state: ClusterState, node: ClusterNode, number: int) -> str:
+    """Return why a drill cannot select the method with this index, or ""."""
+    if not number:
+        return ""
+    if not 0 < number < len(node.methods):
+        return f"{node.name} has no fence method number {number + 1}; see: standfast fence device list"
+    return describe_unmet_requirement(Requirement(METHOD_DRILLS_SINCE, "a drill of a fallback method"), state)
 
 
 async def _submit_and_wait(submit: SubmitRequest, request: Callable[[str], OperatorRequest]) -> Outcome:

@@ -5,7 +5,7 @@
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
 
@@ -29,15 +29,15 @@ from standfast.fencing.domain import find_busy_devices
 from standfast.fencing.metadata import AgentMetadata
 from standfast.fencing.method import DeviceTask
 from standfast.fencing.method_execution import IS_OFF, IS_ON, STATUS, describe_plug_mismatch
-from standfast.fencing.plug_identity import PlugMatch, get_configured_plugs, identify_plug_owner
+from standfast.fencing.plug_identity import find_other_owner, get_configured_plugs
 from standfast.fencing.unverified import explain_unverified
 from standfast.fencing.watchdog_wait import add_watchdog_arguments
 from standfast.ids import NodeId
 from standfast.node.fencing.devices import FenceDeviceController
+from standfast.this_machine.virtual_machine import is_virtual_machine
 from standfast.wire.control.fencing import FencePath, Proof, build_skipped_result
 
 FIRST_S = 60.0  # delay before a node's first automatic check; the devices are busy during startup
-ASK_MS_MAX = 30_000  # timeout of one query
 TURN_S_MAX = 5.0  # longest wait per preceding node when an operator requests a check
 POWER_DOWN_S = 3.0  # how long a node may still run after its device has reported it as off
 FREE_S_MAX = 30.0  # longest wait for a device that is in use for fencing
@@ -58,20 +58,21 @@ class FenceDeviceChecker:
         devices: FenceDeviceController,
         get_active_state: GetStateIfActive,
         dispatch: Callable[[Event], None],
-        is_drilled: Callable[[NodeId, FenceStep], bool],
         is_running: IsMemberRunning,
+        environ: Mapping[str, str],
     ) -> None:
         """`get_active_state` returns the state while this node is online in a quorate cluster, else None."""
         self._me = me
         self._devices = devices
         self._get_active_state = get_active_state
         self._report = dispatch
-        self._is_drilled = is_drilled
         self._is_running = is_running
+        self._environ = environ
         self._evidence: list[DeviceEvidence] = []  # of the check in progress
         self._check_requested = asyncio.Event()
         self._state_changed = asyncio.Event()
         self._seen = 0
+        self._is_physical = False
         self._loop = asyncio.get_running_loop()
         self._device = ""  # the device being queried
         self._cancel: asyncio.Future[None] = self._loop.create_future()
@@ -88,6 +89,7 @@ class FenceDeviceChecker:
 
     async def run(self) -> None:
         """Check the devices whenever a check is due, until cancelled."""
+        self._is_physical = not await asyncio.to_thread(is_virtual_machine, self._environ)
         await self._wait_for_request(FIRST_S + self._compute_stagger_delay_s())
         while True:
             state = self._get_active_state()
@@ -178,7 +180,7 @@ class FenceDeviceChecker:
             return True
         # A BMC can give one wrong answer, and distrust would block a failover.
         task = DeviceTask(step=0, device=step, action="")
-        second = await self._devices.run_action(task, STATUS, node.name, self._cancel, ASK_MS_MAX)
+        second = await self._devices.run_action(task, STATUS, node.name, self._cancel)
         if second.exit_code == IS_ON or not await self._is_running(member, 0):
             return True
         if second.exit_code == IS_OFF and is_power_device(step, metadata) and not self._cancel.done():
@@ -214,6 +216,7 @@ class FenceDeviceChecker:
             joined_s=_get_last_join_s(state),
             paths=device_checks.truncate_check_results(paths, len(nodes)),
             evidence=tuple(dict.fromkeys(self._evidence)),
+            is_physical=self._is_physical,
         )
 
     async def _check_device(
@@ -233,7 +236,6 @@ class FenceDeviceChecker:
                 others,
                 self._cancel,
                 is_plausible=partial(self._judge_power_status, node, step, member),
-                is_drilled=self._is_drilled(node.nodeid, step),
             )
             took_ms = int((time.monotonic() - begun_at) * 1000)
             if found[0] is not Proof.FAILED:
@@ -270,22 +272,12 @@ async def explain_why_fence_may_fail(
     if tasks.objection:
         return Proof.FAILED, f"its method cannot be used: {tasks.objection}"
     if disks := devices.find_sbd_disks(step, metadata, node.name):
-        if defect := await disks.find_disk_problem(cancel):
-            return Proof.FAILED, defect
-        return Proof.UNPROVEN, (
-            f"the slot is readable, but only a drill shows that writes succeed and that sbd runs on {node.name}"
-        )
+        defect = await disks.find_disk_problem(cancel)
+        return (Proof.FAILED, defect) if defect else None
     if step == find_lease_step(node):
-        return Proof.UNPROVEN, (
-            f"only a drill shows that the watchdog resets {node.name}; run: standfast fence drill {node.name}"
-            if step in node.methods[0].steps
-            else f"no drill has shown that the watchdog resets {node.name}; a drill uses the first method that works"
-        )
+        return None
     if is_self_fencing(step):
-        return (
-            Proof.UNPROVEN,
-            f"no fault was found, but only a drill shows that {node.name} resets itself",
-        )
+        return Proof.UNPROVEN, f"no drill can prove the watchdog that resets {node.name} if it hangs"
     text = next((explain_unverified(task, metadata) for task in tasks.cuts if task.device == step), "")
     return (Proof.UNPROVEN, text) if text else None
 
@@ -298,13 +290,11 @@ async def query_device(
     cancel: asyncio.Future[None],
     *,
     is_plausible: Callable[[AgentMetadata, bool], Awaitable[bool]],
-    is_drilled: bool = False,
 ) -> tuple[Proof, str]:
-    """Query a device for a node's power state and plug name. `others` names the other nodes.
+    """Query a device for a node's power state and plug label, which can only refute it. `others` names the other nodes.
 
     An agent without metadata is not run, because it might fence regardless of the requested action.
     `is_plausible` judges the status; its second argument is True if the device reports the node as off.
-    `is_drilled` means that it has powered this node off in a drill.
     """
     task = DeviceTask(step=0, device=step, action="")
     metadata = await devices.catalog.get_metadata(devices.catalog.resolve_agent(task.device), cancel)
@@ -318,7 +308,7 @@ async def query_device(
     if not has_status and "monitor" not in metadata.actions:
         return build_skipped_result("its agent supports only switching")
     action = "status" if has_status else "monitor"
-    answer = await devices.run_action(task, action, node.name, cancel, ASK_MS_MAX)
+    answer = await devices.run_action(task, action, node.name, cancel)
     if answer.exit_code != 0 and not (has_status and answer.exit_code == IS_OFF):
         return Proof.FAILED, answer.reason
     if has_status and not await is_plausible(metadata, answer.exit_code == IS_OFF):
@@ -327,35 +317,12 @@ async def query_device(
                 f"it reports the running node {node.name} as off; restart {node.name}, or run on it: standfast fence unfence"
             )
         return Proof.FAILED, describe_false_off(node.name)
-    proof, text = await _identify_node(devices, task, metadata, node, others, cancel=cancel)
-    return (Proof.PROVEN, "") if proof is Proof.UNPROVEN and is_drilled and has_status else (proof, text)
-
-
-async def _identify_node(
-    devices: FenceDeviceController,
-    task: DeviceTask,
-    metadata: AgentMetadata,
-    node: ClusterNode,
-    others: tuple[str, ...],
-    *,
-    cancel: asyncio.Future[None],
-) -> tuple[Proof, str]:
-    """Ask a device whether the configured plug has the node's name."""
-    plugs = get_configured_plugs(task.device.arguments)
-    if not plugs or "list" not in metadata.actions:
-        return Proof.UNPROVEN, "it answers, but cannot report which node it controls"
-    listed = await devices.run_action(task, "list", node.name, cancel, ASK_MS_MAX)
-    if listed.reason:
-        return Proof.UNPROVEN, f"it reports the node's state, but did not list its plugs: {listed.reason}"
-    verdict, name = identify_plug_owner(listed.output, plugs, node.name, others)
-    if verdict is PlugMatch.OTHER:
-        return Proof.FAILED, describe_plug_mismatch(task, plugs, name, node.name)
-    if verdict is PlugMatch.PROVEN:
-        return Proof.PROVEN, ""
-    return (
-        Proof.UNPROVEN,
-        f'plug {",".join(plugs)} is not named "{node.name}"; rename it on the device',
-    )
+    plugs = get_configured_plugs(step.arguments)
+    if plugs and "list" in metadata.actions:
+        listed = await devices.run_action(task, "list", node.name, cancel)
+        if not listed.reason and (owner := find_other_owner(listed.output, plugs, node.name, others)):
+            return Proof.FAILED, describe_plug_mismatch(task, plugs, owner, node.name)
+    return Proof.UNPROVEN, ""
 
 
 def _changes_trust(state: ClusterState, report: device_checks.CheckReport) -> bool:

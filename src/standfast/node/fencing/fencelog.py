@@ -9,19 +9,15 @@ from msgspec.structs import replace
 
 from standfast.cluster.explanation.fence_status import build_fence_record
 from standfast.cluster.state import ClusterState
-from standfast.conf.model import FenceStep
 from standfast.decoding import UnreadableError, from_json
-from standfast.fencing.device_checks import compute_step_digest
 from standfast.fencing.record import Fencing
 from standfast.ids import NodeId
 from standfast.linux.file_replacement import open_for_appending, replace_file
 from standfast.linux.files import read_file_tail
 from standfast.node.files.log_queue import FILE_QUEUE
 from standfast.wire.control.fencing import FenceRecord
-from standfast.wire.reasons import ReasonCode
 
 RECORDS_MAX = 500  # fencings retained; the file is compacted when it holds twice as many
-DRILL_RECENT_MS = 10_000  # an older drill may have used another configuration
 FILE_BYTES_MAX = 16 * 1024 * 1024  # read limit, well above the normal file size
 
 logger = logging.getLogger(__name__)
@@ -54,14 +50,8 @@ class FenceLog:
             # Agent runs may be reported later, and the cluster state drops them after a while.
             is_completed = old is not None and old.power_on_pending and done.runs not in ((), old.runs)
             if old is None or len(done.runs) > len(old.runs) or is_completed:
-                proven = (old and old.proven) or _list_drilled_steps(state, done)
                 record = build_fence_record(state, done)
-                self.add(replace(record, power_on_pending=done.giving_back, proven=proven))
-
-    def is_drilled(self, nodeid: NodeId, step: FenceStep) -> bool:
-        """Return True if a drill has powered the node off through a device with these settings."""
-        digest = compute_step_digest(step)
-        return any(record.nodeid == nodeid and digest in record.proven for record in self._records.values())
+                self.add(replace(record, power_on_pending=done.giving_back))
 
     def list_pending_power_ons(self) -> tuple[FenceRecord, ...]:
         """Return the latest fencing of each node that is still to be switched on again."""
@@ -97,23 +87,6 @@ class FenceLog:
             logger.warning(
                 "fence-history.not-written", extra={"file": str(self._path), "reason": failure.strerror}
             )
-
-
-def _list_drilled_steps(state: ClusterState, done: Fencing) -> tuple[str, ...]:
-    """Return the digests of the devices with which a drill has just removed a running member."""
-    node = state.node(done.nodeid)
-    is_recent = 0 <= state.now_ms - done.at_ms <= DRILL_RECENT_MS
-    if (
-        node is None
-        or done.reason.code is not ReasonCode.FENCE_DRILL
-        or done.how != "external"
-        or not is_recent
-    ):
-        return ()
-    method = done.runs[-1].method if done.runs else len(node.methods)  # the last one tried has succeeded
-    steps = node.methods[method].steps if method < len(node.methods) else ()
-    used = {run.device for run in done.runs if run.method == method}
-    return tuple(compute_step_digest(step) for step in steps if step.device in used)
 
 
 def _get_record_key(fencing: Fencing | FenceRecord) -> tuple[NodeId, int, int]:

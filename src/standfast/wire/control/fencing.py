@@ -36,9 +36,9 @@ class AgentRun(Struct, frozen=True, kw_only=True):
 
 
 class Proof(StrEnum):
-    """The result of a fence device check."""
+    """What is known about a fence device or method. A check can only fail it; a drill can also prove it."""
 
-    PROVEN = "proven"  # it has passed a drill, or reports the power state of a plug with the node's name
+    PROVEN = "proven"  # the method has passed a drill with its present settings
     UNPROVEN = "unproven"  # no defect was found, but a check cannot show that it fences this node
     FAILED = "failed"
 
@@ -51,7 +51,7 @@ class FencePath(Struct, frozen=True, kw_only=True):
     device: str
     agent: str
     proof: Proof
-    text: str = ""  # why the device is not proven
+    text: str = ""  # why the device has failed, or why not even a drill can prove it
     ms: int = 0
 
     @property
@@ -82,7 +82,8 @@ class GetFencing(Struct, frozen=True, tag="fencing"):
 class FenceNode(Struct, frozen=True, tag="fence-node", kw_only=True):
     """Fence or unfence a node immediately (fence_node). None selects the local node, for `unfence` only.
 
-    `drill` requires an idle member. `ask_only` only reports whether the request would be refused.
+    `drill` requires an idle member, and uses only its fence method with the index `method`.
+    `ask_only` only reports whether the request would be refused.
     The answer waits until the node is seen to go down or to keep running; a daemon of protocol 5 needs `verify` for that.
     """
 
@@ -91,6 +92,7 @@ class FenceNode(Struct, frozen=True, tag="fence-node", kw_only=True):
     drill: bool = False
     ask_only: bool = False
     verify: bool = False
+    method: int = 0
 
 
 class ConfirmFenced(Struct, frozen=True, tag="confirm-fenced"):
@@ -124,6 +126,15 @@ class VictimReport(Struct, frozen=True, kw_only=True):
     reason_code: str = ""
 
 
+class MethodReport(Struct, frozen=True, kw_only=True):
+    """The last drill of one of a node's fence methods. `number` is the method's index, and `failure` the drill's error."""
+
+    number: int
+    name: str
+    proof: Proof = Proof.UNPROVEN
+    failure: str = ""
+
+
 class FenceRow(Struct, frozen=True, kw_only=True):
     """One node in `fence_tool ls -n`. `how` is how it was last fenced, or "none"."""
 
@@ -136,6 +147,7 @@ class FenceRow(Struct, frozen=True, kw_only=True):
     has_methods: bool = True
     is_exempt: bool = False  # it has no fence method, and nothing requires one
     needs_watchdog_drill: bool = False  # it relies on a watchdog that no drill has tested
+    methods: tuple[MethodReport, ...] = ()  # those that a drill can test
 
 
 class FenceRecord(Struct, frozen=True, kw_only=True):
@@ -165,7 +177,7 @@ class FenceRecord(Struct, frozen=True, kw_only=True):
     told: str = ""  # its last message to the cluster
     power_on_pending: bool = False  # it is to be powered on, and this node has seen no result yet
     reason_code: str = ""  # the name of a ReasonCode; "" from an earlier release
-    proven: tuple[str, ...] = ()  # of a drill: digests of the device settings that powered the node off
+    proven: tuple[str, ...] = ()  # only earlier releases fill this; the durable store has the drills
 
 
 class PathReport(Struct, frozen=True, kw_only=True):
@@ -176,7 +188,7 @@ class PathReport(Struct, frozen=True, kw_only=True):
     at_s: int
     path: FencePath
     cut_s: int = 0
-    shares_power: bool = False  # the only fence device loses power together with the node
+    shares_power: bool = False  # every method has a device that can fail together with the node
 
 
 class ProbeReport(Struct, frozen=True, kw_only=True):

@@ -25,6 +25,7 @@ from standfast.wire.control.fencing import (
     FenceReport,
     FenceRow,
     GetFencing,
+    MethodReport,
     PathReport,
     Proof,
     Result,
@@ -252,7 +253,7 @@ CASES: dict[str, tuple[str, tuple[Answer | UnreachableError, ...]]] = {
         (Failure(code="fence-refused", text="service:web may run on vapp2; drain it first"),),
     ),
     "drill-undefined": ("standfast fence drill vapp2", (Fenced(nodename="vapp2", result="undefined"),)),
-    "drill-failed": ("standfast fence drill vapp2 --yes", (WELL, FAILED)),
+    "drill-failed": ("standfast fence drill vapp2 --yes", (WELL, FAILED, WELL)),
     "drill": (
         "standfast fence drill vapp2 --yes",
         (WELL, SUCCESS, WELL, replace(DRILLED, nodes=ROWS[:1]), DRILLED),
@@ -281,9 +282,21 @@ def test_late_result_is_a_failure_where_that_is_asked_for() -> None:
 
 
 def test_drill_asks_the_daemon_only_after_consent() -> None:
-    daemon, drill = Daemon(Acknowledged(), WELL, FAILED), FenceNode(nodename="vapp2", drill=True)
+    daemon, drill = Daemon(Acknowledged(), WELL, FAILED, WELL), FenceNode(nodename="vapp2", drill=True)
     assert told(["standfast", "fence", "drill", "vapp2"], daemon, "absolutely\n")[2] == 1
-    assert daemon.asked == [replace(drill, ask_only=True), GetFencing(), drill]
+    assert daemon.asked == [replace(drill, ask_only=True), GetFencing(), drill, GetFencing()]
+
+
+@pytest.mark.parametrize(
+    ("options", "members", "tested"), [((), None, [0, 2]), (("--method", "pdu"), None, [2]), ((), (), [0])]
+)
+def test_drill_continues_after_a_failed_method_unless_a_node_is_down(options, members, tested) -> None:
+    methods = (MethodReport(number=0, name="bmc"), MethodReport(number=2, name="pdu"))
+    before = replace(WELL, nodes=tuple(replace(row, methods=methods) for row in WELL.nodes))
+    after = before if members is None else replace(before, members=members)
+    daemon = Daemon(before, FAILED, after, FAILED, after)
+    assert told(["standfast", "fence", "drill", "vapp2", "--yes", *options], daemon)[2] == 1
+    assert [call.method for call in daemon.asked if isinstance(call, FenceNode)] == tested
 
 
 @pytest.mark.parametrize(

@@ -32,11 +32,8 @@ from standfast.wire.control.fencing import NodeFencePath, Proof
 
 _DEFAULT_AGENT = "fence_ipmilan"
 _TEST_S_MAX = 90.0  # covers an agent's metadata, status and list actions
-_VERDICTS = {
-    Proof.PROVEN: ("good", "Passed"),
-    Proof.UNPROVEN: ("hint", "Responds"),
-    Proof.FAILED: ("bad", "Failed"),
-}
+_RESPONDS = ("hint", "Responds")
+_FAILED = ("bad", "Failed")
 
 
 class DeviceTestResult(Struct, frozen=True):
@@ -124,12 +121,11 @@ async def _test_device(visit: RequestContext, text: str, device: str, node: str)
         if "usage: standfast fence" in error:
             error = f"{tester} runs an earlier release, which cannot test a device before it is active"
         return DeviceTestResult("unknown", "Not tested", error)
-    path = min(
-        (row.path for row in rows),
-        key=lambda path: (path.proof is not Proof.FAILED, path.proof is Proof.PROVEN),
+    path = min((row.path for row in rows), key=lambda path: (path.proof is not Proof.FAILED, not path.text))
+    tone, word = (
+        ("unknown", "Not tested") if path.is_skipped else _FAILED if path.proof is Proof.FAILED else _RESPONDS
     )
-    tone, word = ("unknown", "Not tested") if path.is_skipped else _VERDICTS[path.proof]
-    detail = path.text or f"it answers, and the outlet is named {node}"
+    detail = path.text or f"it answers; once it is active, a fence drill on {node} proves it"
     return DeviceTestResult(tone, word, f"From {tester}: {detail}" if tester else detail)
 
 

@@ -15,6 +15,7 @@ from standfast.wire.health import ProblemKind
 LATELY_S = 24 * 3600
 _FAILED_TO_FENCE = Badge("bad", "failed to fence")
 _NOT_NEEDED = Badge("off", "not needed")
+_NEEDS_DRILL = "It answers. To prove it, put the node in standby and run a fence drill."
 _POWERED_OFF = frozenset({"agent", "external", "override"})  # the others came back by themselves, or had left
 
 
@@ -120,5 +121,5 @@ def _build_device_row(node: str, device: str, paths: list[PathReport]) -> FenceD
         agent=those[0].path.agent,
         by=", ".join(path.by for path in those),
         at_s=min(path.at_s for path in those),
-        text=those[0].path.text,
+        text=those[0].path.text or (_NEEDS_DRILL if worst is Proof.UNPROVEN else ""),
     )

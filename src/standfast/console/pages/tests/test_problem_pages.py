@@ -156,7 +156,7 @@ def test_node_that_the_console_cannot_reach_is_started_by_a_command(tmp_path):
 
 def test_device_that_failed_to_fence_is_not_shown_as_responding(tmp_path):
     page = look(visit(tmp_path, STATES["lost node"]), f"{ONE}/fencing")
-    assert texts(page, "state-cell") == ["responding", "responding", "failed to fence"]
+    assert texts(page, "state-cell") == ["proven", "proven", "failed to fence"]
 
 
 def test_service_that_failed_to_stop_is_drawn_on_the_node_where_it_may_still_run(tmp_path):
@@ -199,7 +199,7 @@ def test_failing_device_has_one_cause_one_button_and_no_time_of_an_earlier_check
     text = read_page(visitor, f"{ONE}/fencing")
     assert (text.count("login failed"), text.count("Check all fence devices")) == (1, 1)
     rows = [(row.badge.word, bool(row.at_s)) for row in fence_rows(CHECKS, status)]
-    assert rows == [("failed", True), ("responding", True), ("failed to fence", False)]
+    assert rows == [("failed", True), ("proven", True), ("failed to fence", False)]
 
 
 def test_storage_page_has_each_cause_once_and_the_problems_that_no_row_shows(tmp_path):

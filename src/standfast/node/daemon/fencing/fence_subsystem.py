@@ -31,6 +31,7 @@ from standfast.node.fencing.startup_grace import wait_for_booting_node
 from standfast.node.files.addressbook import NodeAddressCache
 from standfast.node.services.gate import AgentCallGate
 from standfast.this_machine.dlm_state import DlmFiles
+from standfast.wire.paths import PREFIX_VARIABLE
 
 
 class FenceSubsystem(Subsystem):
@@ -74,7 +75,7 @@ class FenceSubsystem(Subsystem):
             devices=self._devices,
             get_active_state=self._get_active_state,
             dispatch=dispatch,
-            is_drilled=self._log.is_drilled,
+            environ={PREFIX_VARIABLE: paths.prefix},
             is_running=partial(is_member_running, runtime),
         )
         self._has_corosync = runtime.setup.engine == "corosync"

@@ -86,7 +86,7 @@ def check(
                     devices=devices,
                     get_active_state=lambda: states[-1],
                     dispatch=tell,
-                    is_drilled=lambda *_: False,
+                    environ={},
                     is_running=lambda *_: asyncio.sleep(0, is_running),
                 )
 
@@ -151,13 +151,11 @@ def test_check_gives_way_to_a_fencing_at_its_device_and_continues_afterwards(tmp
     assert plugs.asked.count("status 2") == 2
 
 
-def test_device_that_does_not_list_its_plugs_is_not_said_to_call_them_otherwise(tmp_path: Path) -> None:
-    plugs = Plugs(tmp_path, "2", "3", names="2,vapp2\n3,vapp2\n")
-    plugs.has_fault("nameless")
+@pytest.mark.parametrize("fault", ["", "nameless"])
+def test_check_proves_no_device_whatever_its_labels(tmp_path: Path, fault: str) -> None:
+    Plugs(tmp_path, "2", "3", names="2,vapp2\n3,vapp2\n").has_fault(fault)
     report = check(tmp_path, state_with(tmp_path, MemberStatus.ONLINE))
-    assert {(path.proof, path.text.partition(": ")[0]) for path in report.paths} == {
-        (Proof.UNPROVEN, "it reports the node's state, but did not list its plugs")
-    }
+    assert {(path.proof, path.text) for path in report.paths} == {(Proof.UNPROVEN, "")}
 
 
 def test_check_that_somebody_wanted_before_this_daemon_came_is_not_made_again_at_once(tmp_path: Path) -> None:
