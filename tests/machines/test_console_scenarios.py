@@ -247,7 +247,9 @@ def test_t07_maintenance_mode_with_a_crash(admin: User, work: Workloads) -> None
 
 def test_t08_confirm_a_fencing_that_fails(site: Site, admin: User, work: Workloads) -> None:
     service = work.build_service("web")
-    work.apply(work.original.replace("power.sock", "broken.sock").replace("</rm>", f"{service}</rm>"))
+    work.apply(
+        work.original.replace("power.sock", "broken.sock").replace("</rm>", f"{service}</rm>"), "--force"
+    )
     site.run("vapp1", "standfast", "wait")
     site.run("vapp1", "standfast", "service", "move", "web", lost := pick_other_node(work.find_node("web")))
     admin.open()

@@ -89,7 +89,9 @@ def set_up(site: Site) -> None:
     for node in site.nodes:
         prepare(node)
     site.run("config set token=10000 status_poll_interval=1")
-    site.run(f"fence device add bmc fence_ipmilan lanplus=1 cipher=3 username=admin password=old {BMCS}")
+    site.run(
+        f"fence device add bmc fence_ipmilan lanplus=1 cipher=3 username=admin password=old {BMCS} --force"
+    )
     site.run(
         "service create old --resource ip address=10.77.0.100/24 sleeptime=0"
         " --resource script name=page file=/opt/page --wait"

@@ -193,7 +193,7 @@ def strike_drill(trial: CommandTrial, rng: Random) -> None:
 
 def _set_ports(trial: CommandTrial, ports: dict[str, object], node: str) -> None:
     for subject, port in ports.items():
-        text = f"standfast fence device set fence --node {subject} port={port} --yes"
+        text = f"standfast fence device set fence --node {subject} port={port} --force --yes"
         _require_success(trial, Target(text, node, moves=False))
 
 

@@ -325,7 +325,7 @@ def change_setting(trial: CommandTrial, rng: Random) -> None:
     text = rng.choice(
         (
             f"standfast config set post_join_delay={rng.randint(120, 180)}",
-            f"standfast fence device set fence power_timeout={rng.randint(20, 60)}",
+            f"standfast fence device set fence power_timeout={rng.randint(20, 60)} --force",
             f"standfast service set {trial.configuration.get_name('app')} max_restarts={rng.randint(5, 9)}",
         )
     )

@@ -138,6 +138,7 @@ REMEDIES = {
     "I112": "Use an integer. Times are in seconds.",
     "I113": "Clear the shared value and set one for each node, as in `standfast fence device set bmc password= "
     "--node vapp1 password@- --node vapp2 password@-`.",
+    "I114": "Give a number of seconds, or remove the setting.",
     "I120": "Change the quorum settings before starting the cluster. If it is running, use `standfast "
     "config apply --full-stop FILE`.",
     "I121": "Delete the value and retype it.",

@@ -8,9 +8,9 @@ from standfast.conf.fencing.reservations import explain_changed_keys
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 
-REFUSED_IN_EDITS = frozenset({"I109", "I113", "I143", "I412"})
+REFUSED_IN_EDITS = frozenset({"I109", "I113", "I114", "I143", "I412"})
 """Warnings that a stored file may have, but that an edit must not add: a node's address, an overridden
-fence setting, a duplicate resource, a second NFS server for a node.
+or negative fence setting, a duplicate resource, a second NFS server for a node.
 """
 
 

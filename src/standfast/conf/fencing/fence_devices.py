@@ -115,6 +115,7 @@ def _check_devices(devices: tuple[Element, ...]) -> Iterator[Finding]:
                 "keeps running; add a power switch or a BMC, and remove this device with: standfast fence device remove",
             )
         yield from _check_line_breaks(device, f"fence device {name}")
+        yield from _check_delay(device, f"fence device {name}")
 
 
 def _check_node_fence_methods(
@@ -264,6 +265,17 @@ def _check_references(
                 f'node {node}: fence device "{name}" is not defined{did_you_mean(name, agents)}',
             )
         yield from _check_line_breaks(device, f'node {node}: fence device "{name}"')
+        yield from _check_delay(device, f'node {node}: fence device "{name}"')
+
+
+def _check_delay(device: Element, where: str) -> Iterator[Finding]:
+    """An agent reads its delay only when it is about to fence, so no check of the device would find this mistake."""
+    if (text := (device.get("delay") or "").strip()).startswith("-"):
+        yield warning(
+            device.locate_attribute("delay"),
+            "I114",
+            f"{where}: the delay {text} is negative, so fencing can fail; give 0 or more seconds",
+        )
 
 
 def _check_line_breaks(device: Element, where: str) -> Iterator[Finding]:

@@ -38,6 +38,7 @@ from standfast.node.control.operator_requests import OutcomeCallback, SubmitRequ
 from standfast.node.control.readiness_handler import ReadinessHandler
 from standfast.node.corosync.live_reload import CorosyncReloader
 from standfast.node.event_loop_yielding import run_in_thread_if_large_input
+from standfast.node.fencing.planned_devices import DeviceFindings, PlannedDeviceChecker
 from standfast.node.files.boot_server_copy import BootServerConfigSync
 from standfast.resources.resource import ServiceTrees
 from standfast.wire.control import config
@@ -67,6 +68,7 @@ class ConfigHandler:
         archive: ConfigArchiveReader,
         boot_copy: BootServerConfigSync,
         readiness: ReadinessHandler,
+        fence_devices: PlannedDeviceChecker,
         is_solo: bool = False,
     ) -> None:
         """`validate_config` parses and validates a cluster.conf and discovers the agents that `build_forest` then uses.
@@ -84,6 +86,7 @@ class ConfigHandler:
         self._boot_copy = boot_copy
         self._archive = archive
         self._readiness = readiness
+        self._fence_devices = fence_devices
 
     def handle_call(
         self,
@@ -242,7 +245,7 @@ class ConfigHandler:
         cluster = await self._load_newer_config(document, reply)
         if cluster is None:
             return
-        checks = await self._try_health_checks(cluster)  # first, so that the plan has the latest state
+        checks, devices = await self._try_changes(cluster)  # first, so that the plan has the latest state
         node = self._get_participant()
         state = node.session.state
         if state is None or not compute_permission(node).may_act:
@@ -268,10 +271,14 @@ class ConfigHandler:
         if objection is not None:
             overtaken = plan.overtaken or objection.reason == "not-newer"
             plan = replace(plan, services=(), untouched=(), refusals=objection.findings, overtaken=overtaken)
-        reply(await self._readiness.add_obstacles(plan, state, cluster, is_rollback=bool(restores)))
+        reply(
+            await self._readiness.add_obstacles(
+                devices.add_to(plan), state, cluster, is_rollback=bool(restores)
+            )
+        )
 
-    async def _try_health_checks(self, cluster: Cluster) -> tuple[CheckResult, ...]:
-        """Run the new and changed health checks of a configuration, unless it cannot be activated anyway."""
+    async def _try_changes(self, cluster: Cluster) -> tuple[tuple[CheckResult, ...], DeviceFindings]:
+        """Try the changed health checks and fence devices of a configuration, unless it cannot be activated anyway."""
         node = self._get_participant()
         state = node.session.state
         if (
@@ -279,8 +286,10 @@ class ConfigHandler:
             or not compute_permission(node).may_act
             or self._check_live_update(cluster) is not None
         ):
-            return ()
-        return await self._readiness.try_health_checks(state, cluster)
+            return (), DeviceFindings()
+        return await asyncio.gather(
+            self._readiness.try_health_checks(state, cluster), self._fence_devices.check(state, cluster)
+        )
 
     async def _reply_with_changes(self, document: str, reply: ReplyCallback) -> None:
         cluster = await self._load_newer_config(document, reply)

@@ -218,6 +218,7 @@ class Daemon:
                 archive=ConfigArchiveReader(setup.paths.cluster_conf, setup.paths.versions),
                 boot_copy=self._config.boot_copy,
                 readiness=readiness,
+                fence_devices=self._fencing.planned_devices,
                 is_solo=setup.engine == "solo",
             ),
             fencing=self._fencing.handler,

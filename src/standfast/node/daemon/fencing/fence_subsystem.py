@@ -24,6 +24,7 @@ from standfast.node.fencing.attempts import FenceAttemptRunner
 from standfast.node.fencing.device_checks import FenceDeviceChecker
 from standfast.node.fencing.devices import FenceDeviceController, FenceOperationResult
 from standfast.node.fencing.fencelog import FenceLog
+from standfast.node.fencing.planned_devices import PlannedDeviceChecker
 from standfast.node.fencing.power_on import PowerOnRecovery
 from standfast.node.fencing.power_probe import PowerProbe
 from standfast.node.fencing.race import FenceRaceArbiter, veto_fencing_on_key_mismatch
@@ -78,6 +79,7 @@ class FenceSubsystem(Subsystem):
             environ={PREFIX_VARIABLE: paths.prefix},
             is_running=partial(is_member_running, runtime),
         )
+        self.planned_devices = PlannedDeviceChecker(me.nodeid, self._devices, self._get_active_state)
         self._has_corosync = runtime.setup.engine == "corosync"
         self._probe = PowerProbe(
             me.nodeid, self._devices, history, lambda: (self._get_active_state(), participant().session.view)
