@@ -17,8 +17,9 @@ from standfast.conf.edit.named_edits import Settings
 from standfast.conf.edit.nested_settings import Step, find_nested, remove_nested
 from standfast.conf.edit.refusals import check_name, make_edit_error
 from standfast.conf.edit.splice import append_at_path, edit_document
+from standfast.conf.fencing.fence_effects import DeviceKind, get_fence_effect
 from standfast.conf.fencing.fence_option_names import ACTION_KEYS, SECRET_ENDS, normalize_option_name
-from standfast.conf.model import Arguments
+from standfast.conf.model import Arguments, FenceStep
 from standfast.conf.syntax.document import Document, Element
 
 _PATH = ("fencedevices", "fencedevice")
@@ -33,7 +34,9 @@ class FenceDeviceSpec(Struct, frozen=True, kw_only=True):
     name: str
     settings: Settings
     nodes: Mapping[str, Settings]
-    method: str = ""  # for nodes that do not use the device yet; by default, the device's name
+    method: str = (
+        ""  # for nodes that do not use the device yet; by default, that of its outlets or the device's name
+    )
     needs_unfencing: bool = False  # by the agent's metadata; applies to nodes that are newly attached
     unfence: bool | None = None  # overrides `needs_unfencing`, also for attached nodes
     level: int = 0  # the position of the device's method among a node's methods, from 1; 0 leaves it
@@ -118,9 +121,8 @@ def _attach_node(
         raise make_edit_error("name and agent cannot be set for a single node")
     steps, name = list_node_steps(node, spec.name), get_display_name(node.element)
     if not steps:
-        document, method = named.ensure_element(
-            document, node.place, ("fence", "method"), spec.method or spec.name
-        )
+        method_name = spec.method or _find_outlet_method(document, node, spec) or spec.name
+        document, method = named.ensure_element(document, node.place, ("fence", "method"), method_name)
         document, _ = named.append_element(document, method, ("device",), {"name": spec.name, **settings})
         if spec.needs_unfencing or is_used_for_unfencing(document, spec.name):
             return add_unfencing(document, node.place, spec.name)
@@ -141,6 +143,28 @@ def _attach_node(
             )
         document = named.update_element(document, step.place, values)
     return document
+
+
+def _find_outlet_method(document: Document, node: LocatedElement, spec: FenceDeviceSpec) -> str:
+    """Return the method that switches a node's other outlets, if the device is a further outlet; otherwise "".
+
+    Two outlets usually feed two power supplies. In separate methods, each would report a running node as off.
+    """
+    agents = {
+        device.element.get("name"): device.element.get("agent") for device in list_fence_devices(document)
+    }
+
+    def is_outlet(agent: str | None) -> bool:
+        return (
+            get_fence_effect(FenceStep(device="", agent=agent or "", arguments=())).kind is DeviceKind.OUTLET
+        )
+
+    if not is_outlet(spec.settings.get("agent") or agents.get(spec.name)):
+        return ""
+    for method in node.element.find_all("fence", "method"):
+        if any(is_outlet(agents.get(step.get("name"))) for step in method.elements("device")):
+            return method.get("name") or ""
+    return ""
 
 
 def add_unfencing(document: Document, node: str, name: str) -> Document:

@@ -236,6 +236,10 @@ def test_edit_is_idempotent_and_reversible(file: Path, line: str, expected: str,
         ("resource move db ip --after sql", "--keep-nested"),
         ("resource move web nginx --to dbb", 'did you mean "db"'),
         ("fence device add d fence_manual --level 0", "1 or more"),
+        (
+            f"fence device add d fence_lab ip=/s --force --node {A} plug=1 delay=-5",
+            "the delay -5 is negative",
+        ),
     ],
 )
 def test_invalid_input_changes_nothing(file: Path, line: str, message: str) -> None:
@@ -354,6 +358,17 @@ def test_fence_level_and_unfencing_can_be_changed(file: Path) -> None:
     run(file, "fence device set lab --force --level 9 --unfence off")
     node = load_cluster("file", file.read_bytes()).nodes[0]
     assert ([method.name for method in node.methods], node.unfence) == (["manual", "lab"], ())
+
+
+@pytest.mark.parametrize(
+    ("option", "methods"), [("", ["bmc", "left right"]), ("--method own", ["bmc", "left", "right"])]
+)
+def test_second_pdu_joins_the_method_of_the_first(file: Path, option: str, methods: list[str]) -> None:
+    run(file, f"fence device add bmc fence_ipmilan --force --node {A} ip=127.0.2.1")
+    run(file, f"fence device add left fence_apc_snmp ip=127.0.2.21 --force --node {A} plug=1")
+    run(file, f"fence device add right fence_eaton_snmp ip=127.0.2.22 {option} --force --node {A} plug=1")
+    node = load_cluster("file", file.read_bytes()).nodes[0]
+    assert [" ".join(step.device for step in method.steps) for method in node.methods] == methods
 
 
 def test_dry_run_shows_a_diff_and_force_accepts_an_unknown_agent(file: Path) -> None:
