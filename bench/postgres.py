@@ -140,17 +140,20 @@ class Comparison:
     def measure_node(self, phase_s: float, *, has_probe: bool = False) -> dict[str, float]:
         """Turn the power probe on or off, and measure a power loss."""
         self.wait_for_roles(self.standfast)  # the previous victim may still be starting
-        self.standfast.set_power_probe(is_on=has_probe)
+        self.standfast.set_power_probe(self._bring_back, is_on=has_probe)
         return self.measure_power_loss(phase_s)
 
     def measure_power_loss(self, phase_s: float) -> dict[str, float]:
         """Cut the power of the node that has all primaries."""
         victim = self._gather_primaries()
         outages = self._measure(list(self._clients), partial(self.lab.kill, victim), phase_s)
-        self.lab.power_on(victim)
-        for system in self.systems:
-            system.start(victim)
+        self._bring_back(victim)
         return outages
+
+    def _bring_back(self, node: str) -> None:
+        self.lab.power_on(node)
+        for system in self.systems:
+            system.start(node)
 
     def measure_stalls(self) -> Iterator[str]:
         """Suspend the primaries' node for longer and longer, and yield when each system has begun a new timeline."""

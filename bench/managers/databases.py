@@ -9,7 +9,7 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -17,6 +17,7 @@ from typing import Any
 from bench.machines.usage import is_corosync
 from bench.managers.manager import must
 from bench.managers.pacemaker import download
+from tests.support.drills import drill_nodes
 
 from standfast.devtools.emulated.kernel_package import get_cache_directory
 from standfast.lab import postgresql
@@ -38,6 +39,7 @@ class StandfastDatabase:
 
     def __init__(self, lab: Lab, archive: Path | None = None, *, has_fencing: bool = True) -> None:
         self._has_fencing = has_fencing
+        self._is_drilled = False
         self._lab, self._nodes, self._settings = lab, list_nodes(lab), prepare_settings(archive)
         self.data = f"/var/lib/postgresql/{postgresql.find_version()}/main"
 
@@ -72,10 +74,13 @@ class StandfastDatabase:
         """Start the daemons of a node."""
         self._lab.operate_daemon(node, DaemonAction.START)
 
-    def set_power_probe(self, *, is_on: bool) -> None:
-        """Turn the power probe on or off, and prove the fence device."""
+    def set_power_probe(self, bring_back: Callable[[str], None], *, is_on: bool) -> None:
+        """Turn the power probe on or off, and prove the fence device. `bring_back` starts a drilled node."""
         node = self._lab.node(NODES[0])
         must(node, ("standfast", "config", "set", f"power_probe={is_on:d}"))
+        if is_on and not self._is_drilled:
+            drill_nodes(self._lab, self._nodes, bring_back)
+            self._is_drilled = True
         must(node, ("standfast", "fence", "check"))
 
     def find_roles(self) -> tuple[str, str] | None:

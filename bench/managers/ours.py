@@ -11,7 +11,9 @@ from bench.managers.manager import WEB_SCRIPT, Command, Site, cluster_conf, must
 from tests.corosync.mixed_rig import INSTALLED, Releases
 from tests.corosync.storm_lab import ADDRESS, configuration
 from tests.corosync.storm_rig import SERVICE
+from tests.support.drills import drill_nodes
 
+from standfast.lab.client_protocol import DaemonAction
 from standfast.lab.cluster import Node
 from standfast.lab.layout import corosync_daemon_command
 
@@ -34,9 +36,13 @@ class Standfast:
         """Nothing is missing: each machine has the host's checkout, and the cluster.conf."""
 
     def enable_power_probe(self, site: Site) -> bool:
-        """The check proves the lab's switch."""
-        must(site.first, ("standfast", "config", "set", "power_probe=1"))
-        must(site.first, ("standfast", "fence", "check"))
+        """Drills enable the probe; nothing is set."""
+
+        def bring_back(name: str) -> None:
+            site.lab.power_on(name)
+            site.lab.operate_daemon(name, DaemonAction.START)
+
+        drill_nodes(site.lab, site.names, bring_back)
         return True
 
     def delay_fencing(self, site: Site, seconds: int) -> None:

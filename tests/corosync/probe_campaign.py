@@ -13,6 +13,7 @@ from statistics import median
 
 from tests.corosync.storm_lab import storm_rig
 from tests.corosync.storm_rig import now_ms
+from tests.support.drills import drill_nodes
 from tests.support.waiting import eventually
 
 from standfast.fencing.power_probe import REQUEST_PAUSE_MS
@@ -38,14 +39,11 @@ class Device:
 
     def __init__(self):
         self.behaviour = "normal"
-        self.has_labels = True  # a BMC cannot say which machine it controls
         self.before_status = lambda: None
         self.requests = []  # time, action and node
 
     def answer(self, action, node, switch):
         self.requests.append((now_ms(), action, node))
-        if action == "list" and not self.has_labels:
-            return "error this device has no list"
         if action != "status":
             return switch(action, node)
         self.before_status()
@@ -60,7 +58,7 @@ class Device:
 
 
 class ProbedRig:
-    """A cluster with the default timers and the power probe."""
+    """A cluster with the default timers, whose drills have enabled the power probe."""
 
     def __init__(self, rig, device):
         self.rig, self.device = rig, device
@@ -123,7 +121,7 @@ def probed_rig(nodes: int) -> Iterator[ProbedRig]:
     device = Device()
     with storm_rig(nodes, fence='action="off"', totem="", switch=device.answer) as rig:
         probed = ProbedRig(rig, device)
-        rig.shell("vapp1", "standfast config set power_probe=1", "standfast fence check")
+        drill_nodes(rig.lab, rig.names, rig.lab.power_on)
         yield probed
         rig.check_address()
 

@@ -133,13 +133,13 @@ def storm_rig(
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def start_with_second_link(rig: Rig) -> None:
-    """Give the nodes of a cluster made with `altnames` their second addresses, and start the daemons."""
+def start_with_second_link(rig: Rig, *names: str) -> None:
+    """Give these or all nodes of a cluster made with `altnames` their second addresses, and start the daemons."""
     addresses = {name: f"10.1.5.{200 + number}" for number, name in enumerate(rig.names, 1)}
     hosts = [f"echo {address} {name}-b >>/etc/hosts" for name, address in addresses.items()]
-    for name, address in addresses.items():
-        rig.shell(name, f"ip address add {address}/24 dev eth0", *hosts)
-    for name in rig.names:
+    for name in names or rig.names:
+        rig.shell(name, f"ip address add {addresses[name]}/24 dev eth0", *hosts)
+    for name in names or rig.names:
         rig.lab.operate_daemon(name, DaemonAction.START)
 
 

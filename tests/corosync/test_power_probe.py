@@ -5,6 +5,7 @@ import time
 import pytest
 from tests.corosync.probe_campaign import Device, ProbedRig, probed_rig
 from tests.corosync.storm_lab import need_corosync, start_with_second_link, storm_rig
+from tests.support.drills import drill_nodes
 from tests.support.fake_power_switch import Plugs
 from tests.support.tiers import mark_long_after
 from tests.support.waiting import eventually
@@ -61,19 +62,20 @@ def test_probe_waits_for_a_survivor_that_has_just_stalled():
 
 
 @pytest.mark.long
-def test_device_without_labels_qualifies_after_a_drill():
+def test_probe_follows_a_drill_unless_it_is_turned_off():
     need_corosync()
     device = Device()
-    device.has_labels = False
     with storm_rig(2, totem="", switch=device.answer) as rig:
         probed, owner = ProbedRig(rig, device), rig.owner()
         (spare,) = rig.others(owner)
-        rig.shell(owner, "standfast config set power_probe=1")
         assert "unproven" in probed.run(owner, "fence", "check")
         assert f"is not proven to control {spare}" in probed.run(owner, "doctor")
-        rig.shell(owner, f"standfast fence drill {spare} --yes")
-        probed.run(owner, "fence", "check")
+        assert probed.stall(spare, 1.5) == 0
+        rig.shell(owner, f"standfast fence drill {spare} --yes", "standfast fence check")
         assert f"  used for {spare}" in probed.run(owner, "doctor")
+        assert probed.stall(spare, 1.5) == 1
+        rig.shell(owner, "standfast config set power_probe=0", "standfast fence check")
+        assert probed.stall(spare, 1.5) == 0
 
 
 @pytest.mark.long
@@ -84,9 +86,15 @@ def test_power_loss_is_found_while_one_of_two_links_is_down():
         2, fence='action="off"', totem="", switch=device.answer, altnames=True, start=False
     ) as rig:
         start_with_second_link(rig)
+        rig.owner()
+
+        def bring_back(name):
+            rig.lab.power_on(name)
+            start_with_second_link(rig, name)
+
+        drill_nodes(rig.lab, rig.names, bring_back)
         probed, owner = ProbedRig(rig, device), rig.owner()
         (spare,) = rig.others(owner)
-        rig.shell(owner, "standfast config set power_probe=1", "standfast fence check")
         time.sleep(NEW_LINK_S)
         for name in rig.names:
             rig.drop_input(name, "ip saddr 10.1.4.201-10.1.4.202 udp dport 5405-5410")
@@ -104,7 +112,7 @@ def test_outlets_are_asked_while_the_bmc_does_not_answer(tmp_path):
     with probed_rig(2) as probed:
         bmc = Plugs(tmp_path, "2", names="2,vapp2\n")
         add = f"standfast fence device add bmc {bmc.folder}/fence_plugs --level 1 --node vapp2 plug=2"
-        probed.rig.shell("vapp1", add, "standfast fence check")
+        probed.rig.shell("vapp1", add, "standfast config set power_probe=1", "standfast fence check")
         bmc.has_fault("silent")
         probed.rig.lab.kill("vapp2")
         (found,) = eventually(lambda: probed.list_events("vapp1", "power.found-off"))

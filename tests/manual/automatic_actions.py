@@ -230,7 +230,7 @@ def _list_fencings() -> Iterator[Row]:
         "post_join_delay",
     )
     yield (
-        "A node is silent, and its device reports it as off (opt-in)",
+        "A node is silent, and its device reports it as off (drilled physical servers)",
         fence,
         f"{SILENT_PINGS:g} ping intervals",
         "power_probe",

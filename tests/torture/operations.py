@@ -84,6 +84,18 @@ def toggle_drain(trial: Trial, rng: Random) -> None:
     trial.set_flag(choose_node(trial, rng), DRAINED, subject, value=not drained, permanent=True)
 
 
+def drill_node(trial: Trial, node: str) -> None:
+    """Prove a node's fence device, so that the power probe may use it. The node may be off afterwards."""
+    peer, boot_id = next(name for name in trial.names if name != node), trial.nodes.read_boot_id(node)
+    trial.set_flag(peer, DRAINED, node, value=True, permanent=True)
+    trial.watch(FENCING_WAIT_S, until=lambda: not trial.pending)
+    trial.causes.faulty.add(node)
+    trial.causes.unpowered.add(node)
+    trial.start_command(f"drill {node}", peer, f"standfast fence drill {node} --yes")
+    trial.watch(FENCING_WAIT_S, until=lambda: trial.nodes.read_boot_id(node) != boot_id)
+    trial.set_flag(peer, DRAINED, node, value=False, permanent=True)
+
+
 def relocate_service(trial: Trial, rng: Random) -> None:
     service = _choose_service(trial, rng)
     if trial.expected.get_flag(DISABLED, service) is False:

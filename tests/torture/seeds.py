@@ -27,7 +27,14 @@ from tests.torture.hosts import operators
 from tests.torture.hosts.trial import HostTrial, HostWorkload
 from tests.torture.judge import Violation
 from tests.torture.nodes import boot_nodes
-from tests.torture.operations import NODE_FAULTS, WEIGHTS, apply_operation, cut_power, slow_down_servers
+from tests.torture.operations import (
+    NODE_FAULTS,
+    WEIGHTS,
+    apply_operation,
+    cut_power,
+    drill_node,
+    slow_down_servers,
+)
 from tests.torture.postgresql import hangs
 from tests.torture.postgresql import operations as database_operations
 from tests.torture.postgresql import trial as database_trial
@@ -201,7 +208,11 @@ def run_rounds(
     for number in range(1, rounds + 1):
         trial.log(f"round {number}")
         if variant.power_probe:
-            trial.nodes.run_command(trial.names[0], "standfast", "fence", "check")  # proves the device
+            for node in trial.names if number == 1 else ():
+                trial.causes.begin_round(time.monotonic())
+                drill_node(trial, node)
+                kind.await_recovery(trial)
+            trial.nodes.run_command(trial.names[0], "standfast", "fence", "check")  # the probe needs a check
         trial.causes.begin_round(time.monotonic())
         if variant.site or variant.watchdogs:
             (site_scenarios if variant.site else lease_faults).run_scenario(trial, seed, number)

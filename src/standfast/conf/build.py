@@ -142,6 +142,11 @@ def _omit_name_attribute(attributes: model.Arguments) -> model.Arguments:
     return tuple((name, value) for name, value in attributes if name != "name")
 
 
+def is_power_probe_forbidden(daemon: Element) -> bool:
+    """Return True if <fence_daemon> turns the power probe off, as opposed to leaving the choice to the cluster."""
+    return bool(daemon.get("power_probe")) and not is_flag_set(daemon, "power_probe")
+
+
 def _build_fence_daemon(daemon: Element, *, can_start_alone: bool) -> model.FenceDaemon:
     default = model.FenceDaemon()
     join_s = read_number_or_default(
@@ -156,6 +161,7 @@ def _build_fence_daemon(daemon: Element, *, can_start_alone: bool) -> model.Fenc
         override_path=_read_attribute_or_default(daemon, "override_path", default.override_path),
         override_time_s=read_number_or_default(daemon, "override_time", default.override_time_s),
         power_probe=is_flag_set(daemon, "power_probe"),
+        forbids_power_probe=is_power_probe_forbidden(daemon),
     )
 
 

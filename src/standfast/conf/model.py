@@ -68,7 +68,8 @@ class FenceDaemon(Struct, frozen=True, kw_only=True, gc=False):
     skip_undefined: bool = False
     override_path: str = ""  # "": the usual one
     override_time_s: int = 3
-    power_probe: bool = False
+    power_probe: bool = False  # the setting is 1; without the setting, the probe is used where it is safe
+    forbids_power_probe: bool = False  # the setting is 0
 
 
 class DomainMember(Struct, frozen=True, kw_only=True, gc=False):

@@ -18,6 +18,7 @@ from standfast.linux.block_device import format_device_number
 
 HOST = Path("/run/host")  # where a machine sees the host's root directory
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+CPUINFO = Path("/proc/cpuinfo")
 DETECT_VIRT = Path("/usr/bin/systemd-detect-virt")
 PRIVATE = (
     "etc/cluster",
@@ -68,6 +69,9 @@ def mount_machine_files(
     kernel_calls.bind_mount(boot_id, BOOT_ID)
     if DETECT_VIRT.exists():  # the machine stands for a physical server, even if its host is a guest
         kernel_calls.bind_mount(Path("/bin/false"), DETECT_VIRT)
+    else:
+        Path("/run/cpuinfo").write_text(CPUINFO.read_text().replace(" hypervisor", ""))
+        kernel_calls.bind_mount(Path("/run/cpuinfo"), CPUINFO)
     try:
         kernel_calls.mount("sysfs", Path("/sys"), flags=kernel_calls.MOUNT_DATA_ONLY)
     except PermissionError:

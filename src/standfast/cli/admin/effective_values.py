@@ -57,7 +57,6 @@ def compute_cluster_settings(document: Document) -> dict[str, str]:
         "fence_daemon.clean_start": int(fencing.clean_start),
         "fence_daemon.skip_undefined": int(fencing.skip_undefined),
         "fence_daemon.override_time": fencing.override_time_s,
-        "fence_daemon.power_probe": int(fencing.power_probe),
         "rm.status_poll_interval": cluster.rm.status_poll_interval_s,
         "rm.log_level": cluster.rm.log_level,
     }

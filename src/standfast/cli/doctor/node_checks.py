@@ -522,11 +522,11 @@ def check_fencing_configured(facts: NodeFacts) -> Iterator[Finding]:
 
 
 def check_power_probe(facts: NodeFacts) -> Iterator[Finding]:
-    """Check which nodes the power probe covers, or would cover."""
+    """Check which nodes the power probe covers."""
     if facts.cluster is not None and facts.fencing is not None:
         yield from assess_power_probe(
             facts.fencing.probes,
-            is_on=facts.cluster.fence_daemon.power_probe,
+            facts.cluster.fence_daemon,
             is_suspended=facts.status is not None and facts.status.maintenance is not None,
         )
 

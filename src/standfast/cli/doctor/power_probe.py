@@ -3,29 +3,26 @@
 from collections.abc import Iterator, Sequence
 
 from standfast.cli.doctor.findings import Finding, Grade
+from standfast.conf.model import FenceDaemon
 from standfast.wire.control.fencing import ProbeReport
 
 SUBJECT = "power probe"
 
 
 def assess_power_probe(
-    probes: Sequence[ProbeReport], *, is_on: bool, is_suspended: bool = False
+    probes: Sequence[ProbeReport], settings: FenceDaemon, *, is_suspended: bool = False
 ) -> Iterator[Finding]:
-    """Yield the nodes that qualify, and the reason of each other one. Those are warnings only if the probe is on."""
-    fit = ", ".join(probe.node for probe in probes if not probe.obstacle)
-    if fit and is_on:
+    """Yield the nodes that are probed, and the reason of each other one. That is a warning only with power_probe=1."""
+    if settings.forbids_power_probe:
+        yield Finding(Grade.OK, SUBJECT, "turned off by power_probe=0")
+        return
+    if fit := ", ".join(probe.node for probe in probes if not probe.obstacle):
         yield Finding(
             Grade.OK, SUBJECT, f"used for {fit}{' once maintenance mode ends' if is_suspended else ''}"
         )
-    elif fit:
-        what = f"off, but it would speed up the failover after a power loss of {fit}"
-        yield Finding(Grade.OK, SUBJECT, what, "turn it on with: standfast config set power_probe=1")
     for probe in probes:
-        remedy = probe.remedy and f"run: {probe.remedy}"
-        if probe.obstacle and is_on:
-            what = f"not used for {probe.node}: {probe.obstacle}"
+        what, remedy = f"not used for {probe.node}: {probe.obstacle}", probe.remedy and f"run: {probe.remedy}"
+        if probe.obstacle and settings.power_probe:
             yield Finding(Grade.WARNING, SUBJECT, what, remedy or "its failover waits for corosync's timers")
         elif probe.obstacle:
-            yield Finding(
-                Grade.OK, SUBJECT, f"off, and {probe.node} does not qualify: {probe.obstacle}", remedy
-            )
+            yield Finding(Grade.OK, SUBJECT, what, remedy)

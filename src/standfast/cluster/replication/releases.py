@@ -25,6 +25,7 @@ FIELDS_SINCE: dict[str, int] = {
     **{f"Service.{attribute.field}": attribute.since for attribute in LATER_ATTRIBUTES},
     "Objection.is_sole_copy": 8,
     "Cut.method": 8,
+    "FenceDaemon.forbids_power_probe": 8,
     "CutRequest.method": 8,
     "FencedRequest.drill_result": 8,
     "CheckReport.is_physical": 8,

@@ -154,7 +154,7 @@ SECTIONS = (
             "post_fail_delay": ("Seconds to wait for a lost node to rejoin; -1: forever", "0"),
             "power_probe": (
                 "Ask the fence device about a silent node, and fence it at once if it is off",
-                "0",
+                "1 for drilled physical servers",
             ),
             "clean_start": ("At cluster startup, assume that missing nodes are down", "0"),
             "skip_undefined": ("At cluster startup, skip nodes without a fence method", "0"),

@@ -45,7 +45,7 @@ class RhcsDemo:
                 self._show_readiness()
             self._power_on(self._kill_owner(probing))
             if self._corosync:
-                self._enable_power_probe()
+                self._drill_idle_node()
                 self._power_on(self._kill_owner(probing, "Failover with the power probe"))
             self._cut_link(probing)
 
@@ -145,14 +145,17 @@ class RhcsDemo:
         self._narrator.run(idle, "mv", f"{script}.old", script)
         self._narrator.run(active, "standfast", "service", "check")
 
-    def _enable_power_probe(self) -> None:
-        self._narrator.print_heading("Turn on the power probe")
+    def _drill_idle_node(self) -> None:
+        owner = self._find_service_owner()
+        assert owner is not None
+        idle = self._get_peer(owner)
+        self._narrator.print_heading(f"Prove the fence device of {idle} with a drill")
         self._narrator.print_note(
-            "That failover waited for corosync's timers, which cannot tell a crash from a stall. The fence device can."
+            "That failover waited for corosync's timers, which cannot tell a crash from a stall. A proven device can."
         )
-        vapp1 = self._nodes["vapp1"]
-        self._narrator.run(vapp1, "standfast", "config", "set", "power_probe=1")
-        self._narrator.run(vapp1, "standfast", "fence", "check")
+        self._narrator.run(self._nodes[owner], "standfast", "fence", "drill", idle, "--yes")
+        self._narrator.run(self._nodes[owner], "standfast", "fence", "check")
+        self._narrator.run(self._nodes[owner], "clusvcadm", "-r", SERVICE, "-m", idle)
 
     def _kill_owner(self, probing: ProberSession, title: str = "Failover") -> str:
         victim = self._find_service_owner()

@@ -8,6 +8,7 @@ import logging
 import time
 from collections.abc import Callable
 from functools import partial
+from operator import is_not
 
 from msgspec import Struct
 
@@ -65,6 +66,10 @@ class PowerProbe:
         self._get_cluster = get_cluster
         self._tracker = power_probe.SilenceTracker()
         self._timers: _Timers | None = None
+        self._inputs: tuple[object, ...] | None = (
+            None  # the parts of the state from which `_has_plan` follows
+        )
+        self._has_plan = False
         self._ring: RingControl | None = None
         self._is_needed = asyncio.Event()
         self._request: tuple[int, frozenset[str], asyncio.Future[None]] | None = None  # its view and devices
@@ -74,7 +79,7 @@ class PowerProbe:
         """Start or stop watching, and cancel a request whose devices fencing may need."""
         state, view = self._get_cluster()
         # Only the lowest survivor probes, so the two lowest members suffice.
-        if state and view and state.config.fence_daemon.power_probe and self._me in sorted(view.members)[:2]:
+        if state and view and self._me in sorted(view.members)[:2] and self._can_probe(state):
             self._is_needed.set()
         else:
             self._is_needed.clear()
@@ -85,13 +90,24 @@ class PowerProbe:
             ):
                 cancel.set_result(None)
 
+    def _can_probe(self, state: ClusterState) -> bool:
+        """Return True if some member could be probed. Otherwise, corosync's counters need not be polled."""
+        inputs = (state.document, state.fence.reports, state.store, state.members, state.maintenance)
+        if self._inputs is None or any(map(is_not, inputs, self._inputs, strict=True)):
+            self._inputs = inputs
+            self._has_plan = (
+                any(plan_member_probe(state, member.nodeid, (self._me,)).steps for member in state.members)
+                and not get_effective_config(state).fence_daemon.forbids_power_probe
+            )
+        return self._has_plan
+
     def take_evidence(self, nodeid: NodeId) -> bool:
         """Return True, once, if the node has just been found powered off."""
         found_s = self._found_off_s.pop(nodeid, None)
         return found_s is not None and time.monotonic() - found_s < EVIDENCE_S
 
     async def run(self) -> None:
-        """Watch the other nodes whenever the probe is enabled, until cancelled."""
+        """Watch the other nodes whenever one of them could be probed, until cancelled."""
         while True:
             await self._is_needed.wait()
             try:
@@ -123,7 +139,7 @@ class PowerProbe:
 
     async def _probe_suspect(self, ring: RingControl) -> None:
         state, view = self._get_cluster()
-        if state is None or view is None:
+        if state is None or view is None or not self._is_needed.is_set():
             return
         timers, now_ms = self._get_timers(state), _read_clock_ms()
         suspect = self._tracker.find_suspect(self._me, view.members, timers.suspicion_ms, now_ms)

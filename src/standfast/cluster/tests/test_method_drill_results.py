@@ -1,0 +1,178 @@
+"""Only a drill proves a fence method, for as long as the method keeps its settings."""
+
+import pytest
+from msgspec.structs import replace
+
+from standfast.alerting.node_problems import find_unproven_fencing
+from standfast.cluster.explanation.fence_status import build_fence_report
+from standfast.cluster.fencing.distrusted_devices import (
+    distrust_after_requester_loss,
+    list_distrusted_devices,
+)
+from standfast.cluster.fencing.method_drills import (
+    find_slowest_cut_ms,
+    forget_drills_with_old_secrets,
+    list_method_reports,
+    record_drill_result,
+)
+from standfast.cluster.fencing.power_probe import plan_member_probe
+from standfast.cluster.forecast.fence_forecast import forecast_fencing
+from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
+from standfast.conf.fencing.fence_effects import DeviceKind, find_shared_failure
+from standfast.conf.model import FenceMethod, FenceStep
+from standfast.fencing.device_checks import CheckReport
+from standfast.fencing.drill_result import DrillResult, compute_method_digest
+from standfast.fencing.requested_fencing import Cut
+from standfast.wire.control.fencing import FencePath, Proof
+from standfast.wire.reasons import NO_REASON
+
+
+def build_method(name, *agents, **settings):
+    steps = (
+        FenceStep(device=name, agent=f"fence_{agent}", arguments=tuple(settings.items())) for agent in agents
+    )
+    return FenceMethod(name=name, steps=tuple(steps))
+
+
+BMC = build_method("bmc", "ipmilan", ip="10.1.4.13", password="one")
+PDU = build_method("pdu", "apc_snmp", plug="3", community="private")
+
+
+@pytest.fixture(scope="module")
+def daemon():
+    return ConstrainedCluster().world.machines[1].daemon
+
+
+def configure(state, *methods, guests=()):
+    """Give node3 these methods, and let every node report that their devices answer."""
+    config = replace(
+        state.config, nodes=(*state.config.nodes[:2], replace(state.config.nodes[2], methods=methods))
+    )
+    paths = tuple(
+        FencePath(victim=3, method=method.name, device=step.device, agent=step.agent, proof=Proof.UNPROVEN)
+        for method in methods
+        for step in method.steps
+    )
+    reports = tuple(
+        CheckReport(by=by, round=0, version=1, at_s=0, paths=paths, is_physical=by not in guests)
+        for by in (1, 2, 3)
+    )
+    state = forget_drills_with_old_secrets(state, config)
+    return replace(state, config=config, fence=replace(state.fence, reports=reports))
+
+
+def drill(state, *methods, **result):
+    for method in methods:
+        state = record_drill_result(state, 3, DrillResult(digest=compute_method_digest(method), **result))
+    return state
+
+
+def get_report(daemon, state):
+    return build_fence_report(replace(daemon, session=replace(daemon.session, state=state)), (), 0)
+
+
+def list_proofs(state):
+    return [method.proof for method in list_method_reports(state, state.node(3))]
+
+
+def list_notices(daemon, state):
+    return [
+        problem.text
+        for problem in find_unproven_fencing(get_report(daemon, state))
+        if problem.node == "node3"
+    ]
+
+
+def test_drill_proves_only_its_own_method(daemon):
+    state = drill(configure(daemon.session.state, BMC, PDU), BMC, cut_ms=4_000)
+    proofs = {path.path.device: path.path.proof for path in get_report(daemon, state).paths}
+    assert proofs == {"bmc": Proof.PROVEN, "pdu": Proof.UNPROVEN}
+    assert list_notices(daemon, state) == ['fence method "pdu" of node3 has not passed a drill']
+    state = drill(state, PDU, cut_ms=12_000)
+    assert (list_notices(daemon, state), find_slowest_cut_ms(state, 3)) == ([], 12_000)
+
+
+@pytest.mark.parametrize(
+    ("methods", "proofs"),
+    [
+        (
+            (build_method("bmc", "ipmilan", ip="10.1.4.13", password_file="/two", delay="5"), PDU),
+            "proven proven",
+        ),
+        ((PDU, replace(BMC, name="renamed")), "proven proven"),
+        ((build_method("bmc", "ipmilan", ip="10.1.4.14", password="one"), PDU), "unproven proven"),
+        ((BMC, build_method("pdu", "apc_snmp", plug="3", community="public")), "proven unproven"),
+        ((BMC, replace(PDU, steps=PDU.steps + BMC.steps)), "proven unproven"),
+    ],
+)
+def test_proof_belongs_to_the_settings_of_the_method(daemon, methods, proofs):
+    state = drill(configure(daemon.session.state, BMC, PDU), BMC, PDU)
+    assert list_proofs(configure(state, *methods)) == proofs.split()
+
+
+def test_failed_drill_outlasts_a_good_check_until_another_drill_passes(daemon):
+    state = drill(drill(configure(daemon.session.state, PDU), PDU), PDU, failure="no access")
+    report = get_report(daemon, state)
+    assert {path.path.proof for path in report.paths} == {Proof.FAILED}
+    assert report.alarms == ('method "pdu" failed to fence node3 in its last drill: no access',)
+    assert forecast_fencing(state, 3, (1, 2)).ms is None
+    state = drill(state, PDU, cut_ms=2_000)
+    assert (get_report(daemon, state).alarms, forecast_fencing(state, 3, (1, 2)).ms) == ((), 2_000)
+
+
+@pytest.mark.parametrize("agent", ["manual", "kdump", "watchdog"])
+def test_no_drill_is_advised_for_a_method_that_cannot_fence_a_healthy_node(daemon, agent):
+    assert list_notices(daemon, configure(daemon.session.state, build_method("m", agent))) == []
+
+
+def test_no_result_is_stored_while_the_previous_release_is_a_member(daemon):
+    state = replace(configure(daemon.session.state, BMC), protocol=7)
+    assert drill(state, BMC) == state
+
+
+def test_drill_that_takes_its_requester_down_distrusts_the_drilled_method(daemon):
+    state = configure(daemon.session.state, BMC, PDU)
+    cut = Cut(
+        nodeid=3, incarnation=state.member(3).incarnation, by=2, because=NO_REASON, drill=True, method=1
+    )
+    state = distrust_after_requester_loss(replace(state, fence=replace(state.fence, cuts=(cut,))), 2, (1, 3))
+    assert [evidence.device for evidence in list_distrusted_devices(state, 3)] == ["pdu"]
+
+
+@pytest.mark.parametrize(
+    ("drilled", "guests", "setting", "is_probed"),
+    [
+        ((BMC, PDU), (), {}, True),
+        ((BMC,), (), {}, False),
+        ((BMC, PDU), (3,), {}, False),
+        ((BMC, PDU), (2,), {}, False),
+        ((BMC, PDU), (), {"forbids_power_probe": True}, False),
+        ((BMC,), (3,), {"power_probe": True}, True),
+        ((), (), {"power_probe": True}, False),
+    ],
+)
+def test_power_probe_is_the_default_for_drilled_physical_servers(daemon, drilled, guests, setting, is_probed):
+    state = drill(configure(daemon.session.state, BMC, PDU, guests=guests), *drilled)
+    config = replace(state.config, fence_daemon=replace(state.config.fence_daemon, **setting))
+    assert bool(plan_member_probe(replace(state, config=config), 3, (1, 2)).steps) is is_probed
+
+
+@pytest.mark.parametrize(
+    ("methods", "kind"),
+    [
+        (["ipmilan"], DeviceKind.BMC),
+        (["heuristics_ping ipmilan", "redfish"], DeviceKind.BMC),
+        (["virsh"], DeviceKind.HYPERVISOR),
+        (["pve", "pve"], DeviceKind.HYPERVISOR),
+        (["vmware_rest", "ipmilan"], DeviceKind.BMC),
+        (["ipmilan", "apc_snmp"], None),
+        (["virsh", "scsi"], None),
+        (["aws"], None),
+        ([], None),
+    ],
+)
+def test_device_that_fails_with_its_node_needs_an_independent_method(daemon, methods, kind):
+    node = configure(daemon.session.state, *(build_method("m", *agents.split()) for agents in methods)).node(
+        3
+    )
+    assert find_shared_failure(node) is kind
