@@ -104,9 +104,9 @@ class MixedRig:
         self.all_take_part()
 
     def comes_back(self, name: str) -> None:
-        """Start the daemon of a node that was fenced, when it has booted."""
+        """Switch a node on once it has been fenced, and start its daemon."""
         eventually(lambda: ("fence.done", name) == self._last_of_fencing(name), what=f"the fencing of {name}")
-        eventually(lambda: name in self.rig.powered(), what=f"the boot of {name}")
+        self.rig.lab.power_on(name)
         self.rig.lab.operate_daemon(name, DaemonAction.START)
         self.all_take_part()
 

@@ -124,7 +124,7 @@ def _lose_power(rig: Rig, dead: str) -> None:
     rig.lab.kill(dead)
     rig.logs(f"fence.failed subject={dead}")
     unplugged.rename(power)
-    rig.logs(f"fence.done subject={dead}")
+    rig.power_on_after_fencing(dead)
     _wait_for_all(rig)
 
 

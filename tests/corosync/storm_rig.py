@@ -202,6 +202,12 @@ class Rig:
         """Wait until this is in the log of the situation."""
         eventually(lambda: words in self.log(), what=f'"{words}" in the log')
 
+    def power_on_after_fencing(self, name: str) -> None:
+        """Wait until a node that has lost its power is fenced, which leaves it off, and switch it on."""
+        self.logs(f"fence.done subject={name}")
+        assert name not in self.powered()
+        self.lab.power_on(name)
+
     def passes(self, length_ms: float) -> None:
         """Let the client ask on for so long."""
         until_ms = now_ms() + length_ms

@@ -103,7 +103,7 @@ def test_two_of_three_with_an_old_file_continue_and_take_the_newer_one_of_the_th
         cut_power(rig, server)
         for name in ("vapp1", "vapp2"):
             rig.lab.power_on(name)
-        rig.logs("fence.done subject=vapp3")  # which switches it on
+        rig.power_on_after_fencing("vapp3")
         rig.audit()
         eventually(lambda: (versions(rig), files(rig)) == ([2, 2, 2], {newest}), what="the newest file")
         assert rig.events("vapp1").count(("fence.done", "vapp3")) == 1
@@ -126,6 +126,7 @@ def test_node_that_is_fenced_comes_back_with_an_old_file_and_gets_the_active_one
         newest = update(rig)
         victim = rig.owner()
         rig.begin().lab.kill(victim)
+        rig.power_on_after_fencing(victim)
         rig.audit(explained=lost(victim))
         eventually(lambda: (versions(rig), files(rig)) == ([2, 2, 2], {newest}), what="the newest file")
 

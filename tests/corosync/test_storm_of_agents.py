@@ -40,6 +40,7 @@ FULL = (
     "ledger.not-written",
     "record.not-written",
     "race.not-kept",
+    "fence.outlets-not-written",
 )
 SERVICE = (
     '<stubborn name="mule" __enforce_timeouts="1"/><ip address="10.1.4.150" monitor_link="1"/>'
@@ -117,7 +118,7 @@ def test_service_continues_where_the_disk_is_full(pair: Rig) -> None:
     server, since_ms = pair.web_server(owner), now_ms()
     pair.fill_disk(owner, "/var/lib/standfast")
     pair.lab.kill(other)
-    pair.logs(f"fence.done subject={other}")
+    pair.power_on_after_fencing(other)
     assert pair.audit(explained=lost(other), possible=FULL) == owner
     assert pair.web_server(owner) == server
     assert pair.silences(since_ms) == ()
@@ -130,6 +131,7 @@ def test_service_of_a_dead_node_is_taken_over_though_the_disks_of_all_others_are
     for name in others:
         trio.fill_disk(name, "/var/lib/standfast")
     trio.lab.kill(owner)
+    trio.power_on_after_fencing(owner)
     assert trio.audit(explained=lost(owner), possible=FULL) in others
     for name in others:
         trio.make_room(name, "/var/lib/standfast")

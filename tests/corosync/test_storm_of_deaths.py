@@ -19,6 +19,7 @@ def test_service_of_a_dead_node_moves_to_the_other_of_two(pair: Rig) -> None:
     since_ms = now_ms()
     pair.lab.kill(owner)
     pair.answers(other)
+    pair.power_on_after_fencing(owner)
     assert pair.audit(explained=lost(owner)) == other
     check_report(pair, since_ms)
 
@@ -30,6 +31,7 @@ def test_service_of_a_dead_node_moves_to_another_of_three_and_it_is_fenced_once(
     before = trio.events(other)
     trio.lab.kill(owner)
     eventually(lambda: trio.events(other)[len(before) :].count(("fence.done", owner)))
+    trio.power_on_after_fencing(owner)
     assert trio.audit(explained=lost(owner)) != owner
     assert trio.events(other)[len(before) :].count(("fence.began", owner)) == 1
 

@@ -142,6 +142,7 @@ def test_links_that_lose_every_hundredth_packet_carry_the_cluster(trio: Rig) -> 
     assert trio.audit() == owner
     assert trio.silences(since_ms) == ()
     trio.lab.kill(owner)
+    trio.power_on_after_fencing(owner)
     trio.audit(
         explained=lost(owner), possible=(*lost(*trio.others(owner)), SAID)
     )  # a ring takes longer to form
@@ -161,7 +162,7 @@ def test_links_on_which_answers_take_a_tenth_of_a_second_carry_the_cluster(trio:
         assert trio.audit() == owner
         assert trio.silences(since_ms) == ()
         trio.lab.kill(owner)
-        trio.logs(f"fence.done subject={owner}")
+        trio.power_on_after_fencing(owner)
         assert trio.answers() > since_ms
     trio.audit(explained=lost(owner), possible=(*lost(*trio.others(owner)), SAID))
 
@@ -210,7 +211,7 @@ def test_cluster_and_service_on_ipv6_alone_survive_a_death() -> None:
         (other,) = rig.others(owner)
         rig.begin().lab.kill(owner)
         rig.answers(other)
-        eventually(lambda: len(rig.powered()) == 2)
+        rig.power_on_after_fencing(owner)
         alone_on_ipv6(rig, owner)
         rig.lab.operate_daemon(owner, DaemonAction.START)
         assert rig.audit(explained=lost(owner)) == other

@@ -125,8 +125,10 @@ def test_clock_of_one_node_that_is_days_ahead_of_the_others_changes_nothing(pair
     assert len(set(clocks.split())) == 2
     pair.begin().lab.kill("vapp1")  # vapp2 is the coordinator now
     pair.answers("vapp2")
+    pair.power_on_after_fencing("vapp1")
     assert pair.audit(explained=lost("vapp1")) == "vapp2"
     pair.begin().lab.kill("vapp2")  # and vapp1, which has been it again, goes on alone
+    pair.power_on_after_fencing("vapp2")
     assert pair.audit(explained=lost("vapp2")) == "vapp1"
 
 

@@ -30,6 +30,7 @@ def test_node_that_never_came_is_fenced_once_and_is_welcome_later() -> None:
         rig.audit(members=("vapp1", "vapp2"))
         for name in ("vapp1", "vapp2"):
             assert rig.events(name).count(("fence.done", "vapp3")) == 1
+        rig.power_on_after_fencing("vapp3")
         rig.begin().lab.operate_daemon("vapp3", DaemonAction.START)
         rig.audit()
         assert rig.events("vapp1").count(("fence.began", "vapp3")) == 1
@@ -71,6 +72,7 @@ def test_service_waits_until_a_switch_that_was_unplugged_is_plugged_in_again(pai
     pair.logs(f"fence.failed subject={owner}")
     assert (pair.holders(), pair.web_servers(other)) == ((), [])
     unplugged.rename(power)
+    pair.power_on_after_fencing(owner)
     assert pair.audit(explained=(*lost(owner), f"fence.failed subject={owner}")) == other
 
 
@@ -92,4 +94,5 @@ def test_service_waits_for_a_switch_that_answers_after_five_seconds() -> None:
         assert (rig.holders(), rig.web_servers(other)) == ((), [])
         assert {probe.answer for probe in rig.probing.probes(asked_ms)} == {None}
         may_answer.set()
+        rig.power_on_after_fencing(owner)
         assert rig.audit(explained=lost(owner)) == other

@@ -210,7 +210,7 @@ class Grid:
 
 def _is_over(record: FenceRecord) -> bool:
     """Whether what the devices did is known to the last."""
-    return record.how != "agent" or (record.runs != () and record.runs[-1].action == "on")
+    return record.how != "agent" or (record.runs != () and record.runs[-1].action in {"on", "status"})
 
 
 def address(number: int) -> str:

@@ -63,7 +63,9 @@ def test_fence_virsh_restarts_a_hung_or_paused_guest_but_does_not_resume_a_saved
         rig.check_addresses()
 
 
-def test_fence_redfish_restarts_a_hung_or_powerless_node_and_a_wrong_password_fails_the_check() -> None:
+def test_fence_redfish_restarts_a_hung_node_but_not_one_that_is_off_and_a_wrong_password_fails_the_check() -> (
+    None
+):
     with grid(3) as rig:
         host = Hypervisor(rig)
         uris = {name: "/redfish/v1/Systems/" + host.run_virsh(f"domuuid {name}") for name in rig.names}
@@ -78,7 +80,13 @@ def test_fence_redfish_restarts_a_hung_or_powerless_node_and_a_wrong_password_fa
             host.run_virsh(f"destroy {name}")
 
         rig.lose(vapp3=power_off)
-        assert await_fencing(rig, "vapp3") == ["Success: Already OFF", "Success: Powered ON"]
+        (record,) = rig.fenced("vapp1", "vapp3")
+        assert ([run.said for run in record.runs], host.run_virsh("domstate vapp3")) == (
+            ["Status: OFF"],
+            "shut off",
+        )
+        host.run_virsh("start vapp3")
+        rig.wait_until_whole()
         assert rig.holders("vapp1") == ["vapp1"]
         rig.check_addresses()
 

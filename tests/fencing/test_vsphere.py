@@ -55,7 +55,7 @@ def test_machine_is_off_and_stays_off_where_the_file_says_off(tmp_path: Path, es
     again = fenced(tmp_path, esxi, 'operation="off" vmname="vapp2"')
     assert [(run.action, run.said) for run in (*done.runs, *again.runs)] == [
         ("off", "Success: Powered OFF"),
-        ("off", "Success: Already OFF"),
+        ("status", "Status: OFF"),
     ], (done, again)
     assert SECRET not in repr(done)
 

@@ -23,7 +23,7 @@ from standfast.fencing.two_node_race import RaceHistory
 from standfast.linux import files
 from standfast.node.agents import metadata_query, running_agents
 from standfast.node.daemon import watchdog_keeper
-from standfast.node.fencing import fencelog, race
+from standfast.node.fencing import fencelog, power_on, race
 from standfast.node.files import (
     boot_and_epoch,
     event_history,
@@ -47,6 +47,14 @@ DAEMON_FILE_READERS = (
         sound=made(RaceHistory),
         read=from_file(race.read_race_history),
         covers=("node/fencing/race.py:read_race_history",),
+    ),
+    Reader(
+        name="the journal of switched outlets",
+        writer="an earlier daemon",
+        bytes_max=files.FILE_BYTES_MAX,
+        sound=made(power_on.StoredOutlets),
+        read=from_file(power_on.read_switched_outlets),
+        covers=("node/fencing/power_on.py:read_switched_outlets",),
     ),
     Reader(
         name="the node's history",

@@ -99,6 +99,7 @@ def test_failover_after_power_loss(volume: Volume) -> None:
     primary, secondary = volume.wait_for_replication()
     volume.lab.switch_off(primary.name)
     volume.verify(secondary)
+    volume.lab.switch_on(primary.name)
     assert volume.wait_for_replication()[0].name == secondary.name
 
 
@@ -110,6 +111,7 @@ def test_cold_start_does_not_promote_a_stale_copy(volume: Volume) -> None:
     volume.verify(primary)
     lab.switch_off(primary.name)
     lab.switch_on(primary.name)
+    lab.switch_on(stale.name)
 
     stale.wait_for_boot()
     stale.shell("systemctl start --no-block standfastd")

@@ -59,6 +59,7 @@ def test_cloned_mount_through_drain_restart_and_power_loss(lab: StorageLab) -> N
     first.wait_until("clustat | grep -q 'copy:pages@vapp2 .*stopped'")
     assert first.shell("cat /srv/web/data") == "committed"
     wait_for_writes(first, first)
+    lab.switch_on(second.name)
     wait_for_writes(first, second)
 
     second.shell("standfast node stop")

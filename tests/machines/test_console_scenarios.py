@@ -671,6 +671,7 @@ def test_t13_postgresql_fails_over_and_the_node_returns(site: Site, admin: User,
     admin.see(f"table.copies tr:not([data-key={old}]) [data-label=Role]", "primary")
     admin.save_screenshots("t13 failover")
     assert admin.count("table.copies .tag.primary") == 1
+    site.lab.power_on(old)
     admin.see(f"{row(old)} [data-label=Replication]", "synchronous")
     admin.see(f"{row(old)} [data-label=Role]", "secondary")
     admin.see(".subject", "3 of 3 running")

@@ -188,6 +188,7 @@ def test_kill_a_node_and_watch(site: Site, admin: User) -> None:
         admin.see(".node-card:not([data-key=vapp3])", "shop")
         admin.see("main", "vapp3 was fenced")
     admin.save_screenshots("task node failure")
+    site.lab.power_on("vapp3")
     site.await_members(3)
 
 
@@ -306,6 +307,7 @@ def test_mail_and_webhook(site: Site, admin: User) -> None:
         site.lab.kill("vapp2")
         eventually(lambda: any("vapp2" in text and "fenced" in text for text in posts), within_s=WAIT_S)
         eventually(lambda: any(b"vapp2" in text for text in mails), within_s=WAIT_S)
+        site.lab.power_on("vapp2")
         site.await_members(3)
 
 

@@ -137,7 +137,6 @@ def test_service_fails_over_after_a_power_loss(site: BootSite) -> None:
     site.lab.switch_off("vapp2")
     assert not is_served(site)
     await_service(site)
-    site.lab.switch_off("vapp2")  # fencing has powered it on, and its boot would slow down the others
 
 
 def test_disabled_service_stays_disabled_after_an_outage_of_all_nodes(site: BootSite) -> None:

@@ -228,6 +228,7 @@ def test_power_loss_of_the_primary_loses_no_acknowledged_row(volume: Volume) -> 
         volume.lab.switch_off(primary.name)
         volume.verify(secondary)
     assert read_term(secondary) == term + 1  # the first promotion has succeeded
+    volume.lab.switch_on(primary.name)
     secondary.shell("drbdadm adjust data")
     assert volume.wait_until_safe()[0].name == secondary.name
 
@@ -251,6 +252,7 @@ def test_link_loss_is_recorded_before_the_primary_writes_alone(volume: Volume) -
     volume.lab.switch_off(primary.name)
     wait_for_status(secondary, f"No primary: waiting for the data of {primary.name}")
     assert secondary.shell("drbdadm role data; drbdadm dstate data") == "Secondary/Unknown\nUpToDate/DUnknown"
+    volume.lab.switch_on(primary.name)
     primary.wait_for_boot()
     volume.lab.start_cluster()
     volume.verify(primary)

@@ -71,7 +71,6 @@ def test_export_fails_over_without_an_error_or_a_lost_write(lab: StorageLab) -> 
     server.shell(SERVING)
     lab.switch_off(server.name)
     await_writes()
-    lab.switch_off(server.name)  # fencing has powered it on
     client.wait_until("touch /run/stop; ! systemctl is-active writer")
     acked = client.shell("cat /run/acked").split()
     stored = client.shell(f"dd if=/dev/disk/shared0 iflag=direct count={len(acked)} | tr -d '\\0'")

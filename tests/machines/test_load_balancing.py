@@ -152,7 +152,6 @@ def test_connection_survives_a_power_loss(lab: StorageLab) -> None:
     other.wait_until("; ".join(f"ipvsadm -Lnc | grep {one}" for one in ports), timeout_s=60)
     lab.switch_off(director.name)
     other.wait_until(f"ip -4 address | grep {VIP}")
-    lab.switch_off(director.name)  # the fencing has powered it on again
     assert_connection_continues(lab, "real11")
     assert_connection_continues(lab, "real12")
     await_names(lab, "real11", "real12")

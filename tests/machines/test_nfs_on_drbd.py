@@ -89,6 +89,7 @@ def test_power_loss_is_a_pause(lab: StorageLab) -> None:
     wait_until_safe(lab)
     lab.switch_off(second.name)
     assert_served_by(lab, first)
+    lab.switch_on(second.name)
 
 
 def test_disk_that_hangs_is_a_pause(lab: StorageLab) -> None:

@@ -134,6 +134,7 @@ def test_power_loss_is_a_pause(lab: StorageLab) -> None:
     first, second, _ = lab.machines
     lab.switch_off(first.name)
     assert_served_by(lab, second)
+    lab.switch_on(first.name)
 
 
 def test_disk_that_hangs_is_a_pause(lab: StorageLab) -> None:

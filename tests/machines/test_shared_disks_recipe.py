@@ -175,6 +175,7 @@ def test_power_loss_keeps_every_record(lab: StorageLab) -> None:
     lab.switch_off(first.name)
     for service in ADDRESSES:
         await_service(lab, service, second)
+    lab.switch_on(first.name)
     first.wait_until(WRITE)
 
 

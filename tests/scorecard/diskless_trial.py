@@ -58,7 +58,6 @@ class DisklessTrial:
     def __init__(self, lab: DisklessLab, client: Client) -> None:
         self._lab, self._site, self._client = lab, lab.site, client
         self._owner = self._await_service()
-        self._earlier_power_events = len(self._site.lab.list_power_events())
         self._began_s, self._began_at = time.monotonic(), time.time()
 
     def lose_power(self) -> Outcome:
@@ -122,17 +121,13 @@ class DisklessTrial:
     def _observe_failover(self) -> Outcome:
         has_moved = self._await_service() != self._owner
         outage_s = self._measure_outage_s(self._began_s)
-        eventually(self._is_owner_power_cycled, what="the fencing")
+        assert not self._site.lab.is_on(self._owner), "the fencing has switched a machine on that was off"
+        self._lab.switch_on(self._owner)
         return Outcome(
             recovery=Recovery.UNAIDED,
             outage_s=outage_s,
             has_moved=has_moved,
             fenced=("active node",),
-        )
-
-    def _is_owner_power_cycled(self) -> bool:
-        return (
-            f"powering on {self._owner}" in self._site.lab.list_power_events()[self._earlier_power_events :]
         )
 
     def _observe_repair(self, outcome: Outcome, victim: str) -> Outcome:

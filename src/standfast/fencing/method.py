@@ -18,6 +18,7 @@ from standfast.conf.fencing.fence_effects import OffProof, get_fence_effect
 from standfast.conf.fencing.fence_option_names import CUTS, GIVES_BACK
 from standfast.conf.model import FenceMethod, FenceStep
 from standfast.fencing.arguments import get_configured_action, has_native_power_cycle
+from standfast.fencing.device_trust import is_power_device
 from standfast.fencing.metadata import AgentMetadata
 
 
@@ -25,15 +26,17 @@ class DeviceTask(Struct, frozen=True, kw_only=True):
     """One action on one fence device.
 
     `step` is the device's index in the method. An empty `action` selects the agent's default. `confirm` means that
-    the agent can verify afterwards that the node is off, and `names_plugs` that it can list its plug names
-    beforehand. `starts_by_reboot` means that the action "on" begins with the agent's "reboot", and
-    `tests_reboot` that the action "off" does. `has_rebooted` means that this first "reboot" has succeeded.
+    the agent can verify afterwards that the node is off. `reports_power` means that its status shows beforehand whether
+    the outlet is on, and `names_plugs` that it can list its plug names.
+    `starts_by_reboot` means that the action "on" begins with the agent's "reboot", and `tests_reboot` that the action
+    "off" does. `has_rebooted` means that this first "reboot" has succeeded.
     """
 
     step: int
     device: FenceStep
     action: str
     confirm: bool = False
+    reports_power: bool = False
     names_plugs: bool = False
     starts_by_reboot: bool = False
     tests_reboot: bool = False
@@ -68,8 +71,16 @@ def plan_method_tasks(method: FenceMethod, known: Mapping[str, AgentMetadata]) -
                 'in cluster.conf to "off" or "reboot"'
             )
         else:
-            names_plugs = metadata is not None and "list" in metadata.actions
-            cuts.append(DeviceTask(step=number, device=device, action=action, names_plugs=names_plugs))
+            actions = frozenset() if metadata is None else metadata.actions
+            cuts.append(
+                DeviceTask(
+                    step=number,
+                    device=device,
+                    action=action,
+                    reports_power="status" in actions and is_power_device(device, metadata),
+                    names_plugs="list" in actions,
+                )
+            )
     fencing = sum(get_fence_effect(task.device).proof is not OffProof.NOTHING for task in cuts)
     if not fencing:
         return MethodTasks(objection="none of its devices fences the node; add one that does")

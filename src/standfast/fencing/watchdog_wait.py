@@ -78,6 +78,21 @@ def add_watchdog_arguments(
     return replace(node, methods=tuple(methods))
 
 
+def shorten_watchdog_wait(method: FenceMethod, waited_s: int) -> FenceMethod:
+    """Return the method with `waited_s` less to wait for fence_watchdog. The wait of fence_disk begins with its message."""
+
+    def shorten(step: FenceStep) -> FenceStep:
+        if step.agent != AGENT:
+            return step
+        arguments = (
+            (name, str(max(1, int(value) - waited_s)) if name == "wait" and value.isdecimal() else value)
+            for name, value in step.arguments
+        )
+        return replace(step, arguments=tuple(arguments))
+
+    return replace(method, steps=tuple(map(shorten, method.steps)))
+
+
 def find_objection(method: FenceMethod) -> str:
     """Return the objection that `add_watchdog_arguments` has attached to a method, or "".
 

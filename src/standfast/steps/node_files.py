@@ -248,7 +248,15 @@ def _replace_decisions(paths: NodePaths, decisions: bytes) -> None:
 
 def _archive_state(paths: NodePaths) -> None:
     """Move the state of a former cluster aside, so that the next cluster does not inherit its decisions."""
-    state = (paths.store, paths.epoch, paths.race_history, paths.versions, paths.ledger, paths.fencings)
+    state = (
+        paths.store,
+        paths.epoch,
+        paths.race_history,
+        paths.versions,
+        paths.ledger,
+        paths.fencings,
+        paths.switched_outlets,
+    )
     remove_file(paths.decisions)
     remove_file(paths.store_mirror)
     if existing := [path for path in state if path.exists()]:

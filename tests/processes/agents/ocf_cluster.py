@@ -20,7 +20,6 @@ from tests.support.lab_logs import report_lab_logs
 from tests.support.waiting import WaitTimeoutError
 
 from standfast.conf.instances import get_configured_name, is_copy, is_primary
-from standfast.errors import StandfastError
 from standfast.lab import starting
 from standfast.lab.client_protocol import DaemonAction
 from standfast.lab.cluster import Lab, LabOptions, build_lab_layout
@@ -73,20 +72,20 @@ class OcfCluster:
                 operate(node)
 
     def crash(self, node: str) -> None:
-        """Cut a node's power, and wait until the others have fenced it, which boots it without its daemon."""
+        """Cut a node's power, wait until the others have fenced it, and boot it without its daemon."""
         self.lab.kill(node)
         self.wait_for(lambda: self._is_fenced(node), f"the fencing of {node}")
-        self.wait_for(lambda: self._is_booted(node), f"{node} to boot")
+        self.lab.power_on(node)
 
     def _is_fenced(self, node: str) -> bool:
-        services = self.list_services()
-        return bool(services) and all(one.owner != node for one in services)
-
-    def _is_booted(self, node: str) -> bool:
-        try:
-            return self.try_run(node, "true") is not None
-        except StandfastError:
-            return False
+        statuses = (status_at(self.lab.place.control_socket(other)) for other in self.nodes if other != node)
+        return any(
+            status
+            and status.services
+            and all(service.owner != node for service in status.services)
+            and not any(row.victim or row.manager for row in status.nodes if row.name == node)
+            for status in statuses
+        )
 
     def list_services(self) -> Sequence[ServiceStatus]:
         """Return all instances, as the first node that knows them sees them."""

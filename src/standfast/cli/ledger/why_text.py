@@ -149,6 +149,9 @@ def list_stopped_duplicates(lines: Sequence[LedgerLine], service: str) -> list[L
     return list(found.values())
 
 
+_DEVICE_ACTIONS = {"on": "powered it on", "off": "powered it off", "status": "found it off"}
+
+
 def render_node(node: str, known: NodeFencingStatus | None, log: IncidentLog) -> str:
     """Return the state of a node, and the incident of its present absence, its last fencing or its last absence."""
     fenced = [
@@ -184,11 +187,7 @@ def render_node(node: str, known: NodeFencingStatus | None, log: IncidentLog) ->
             )
         if known and known.last and abs(known.last.since_s * 1000 - fencing.from_ms) < SAME_LOSS_MS:
             for run in known.last.runs:
-                done = (
-                    f"powered it {run.action}"
-                    if run.action in ("on", "off")
-                    else f"ran {run.action or run.agent}"
-                )
+                done = _DEVICE_ACTIONS.get(run.action, f"ran {run.action or run.agent}")
                 result = (
                     f"{done} in {format_duration(run.ms)}"
                     if run.result == "success"

@@ -177,7 +177,7 @@ def _build_device_check_reports(
         (r.victim, run.device, run.agent): r.ended_s
         for r in history
         for run in r.runs
-        if run.result == "success" and run.action not in GIVES_BACK
+        if run.result == "success" and run.action not in {*GIVES_BACK, "status"}
     }
     # No check resolves a failure while its victim is still unfenced.
     current = (

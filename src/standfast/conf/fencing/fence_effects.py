@@ -45,6 +45,7 @@ class FenceEffect(Struct, frozen=True, kw_only=True):
     # Its status "off" cannot stand for suspended, migrated, or an answer that the agent does not know.
     is_off_final: bool = False
     may_resume: bool = False  # it reports a suspended guest as "off", and its `on` resumes that guest
+    stops_late: bool = False  # an `off` that has timed out is usually still being executed
 
 
 _UNKNOWN = FenceEffect(is_known=False)
@@ -52,8 +53,7 @@ _FABRIC = FenceEffect(needs_unfencing=True, may_power_on=False)
 _UNCHECKED_CYCLE = FenceEffect(has_checked_cycle=False)
 _FINAL_OFF_AGENTS = """apc bladecenter cyberpower_ssh drac drac5 eaton_snmp hpblade idrac ilo ilo2 ilo3 ilo4 ilo5 imm
 ipmilan ipmilanplus lab lindypdu redfish rsa rsb wti"""
-_RESUMING_AGENTS = """aws azure_arm ovm skalar vbox virsh vmrun vmware vmware_rest vmware_soap
-vmware_vcloud"""
+_RESUMING_AGENTS = "ovm skalar vbox virsh vmrun vmware vmware_rest vmware_soap vmware_vcloud"
 _OTHER_POWER_AGENTS = """aliyun alom amt amt_ws apc_snmp cdu cisco_ucs eaton_ssh ecloud emerson eps epsr2 esxi gce hds_cb
 hetzner_cloud ibm_vpc ibmblade ibmz ilo_moonshot ilo_mp intelmodular ipdu ironic kubevirt ldom lpar netio
 openstack ovh powerman raritan raritan_px3 rcd_serial rhevm shelly_gen2 tripplite_snmp virt vmware_vi vmware_vmrun
@@ -75,6 +75,7 @@ _EFFECTS = {
     "fence_sbd": FenceEffect(proof=OffProof.SBD_MESSAGE),
     "fence_heuristics_ping": FenceEffect(proof=OffProof.NOTHING),
     **{f"fence_{name}": FenceEffect(may_resume=True) for name in _RESUMING_AGENTS.split()},
+    **dict.fromkeys(("fence_aws", "fence_azure_arm"), FenceEffect(may_resume=True, stops_late=True)),
     **dict.fromkeys(
         ("fence_nutanix_ahv", "fence_pve"), FenceEffect(has_checked_cycle=False, may_resume=True)
     ),

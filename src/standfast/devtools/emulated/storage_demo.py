@@ -94,12 +94,6 @@ class _StorageDemo:
         self._narrator.progress(
             f"GFS2 blocks until {survivor.name} has fenced {victim.name} and replayed its journal"
         )
-        wait_until(
-            "fencing has restored the power",
-            lambda: self._lab.is_on(victim.name),
-            timeout_s=TIMEOUT_S,
-            pause_s=0.2,
-        )
         survivor.wait_until("dmesg | grep -q 'Replaying journal'")
         self._wait_for_more_records(survivor, 1)
         self._narrator.print_note(
@@ -112,9 +106,8 @@ class _StorageDemo:
 
     def verify_records(self) -> None:
         victim = self._victim
-        self._narrator.print_heading(
-            f"Rejoin {victim.name}, which fencing has rebooted, and verify the records"
-        )
+        self._narrator.print_heading(f"Power on {victim.name}, rejoin it, and verify the records")
+        self._lab.switch_on(victim.name)
         victim.wait_for_boot()
         self._show(victim, "standfast", "node", "start")
         victim.wait_until(f"mountpoint {_MOUNTPOINT}")

@@ -347,6 +347,23 @@ class FalseFenceReport(Struct, frozen=True):
     is_known: bool = False
 
 
+class OutletSwitched(Struct, frozen=True):
+    """A fence agent changed the state of a machine's outlet or BMC."""
+
+    at_ms: int
+    nodeid: NodeId
+    device: str
+    is_on: bool
+
+
+class OutletReset(Struct, frozen=True):
+    """An outlet or BMC came on without a fence agent: by itself, or with a machine that an operator switched on."""
+
+    at_ms: int
+    nodeid: NodeId
+    device: str
+
+
 class FencingOverridden(Struct, frozen=True):
     """An operator confirmed to a node that a machine is powered off."""
 
@@ -726,6 +743,8 @@ Step = (
     | FenceBegan
     | FenceEnded
     | FalseFenceReport
+    | OutletSwitched
+    | OutletReset
     | FencingOverridden
     | OperatorRequestSent
     | OperatorRequestAnswered

@@ -75,6 +75,7 @@ from standfast.wire.reasons import ReasonCode
 
 SETTLE_MS = 400_000  # virtual time allowed for recovery after the last fault
 ALONE_MS = 240_000  # virtual time for a quorate partition to recover, at the slowest clock speed
+OUTLETS_MS = 60_000  # virtual time for a recovered cluster to restore its outlets
 LOOK_MS = 1_000
 ADMIN_MS = 7_000  # interval for restarting daemons and machines after the faults
 STEPS_MAX = 300_000  # more steps indicate a livelock
@@ -237,9 +238,18 @@ def simulate_until_settled(world: World) -> list[str]:
     """Run the simulation to its end and return the problems that remain."""
     violations = _simulate_faults_and_operations(world)
     if not violations:
-        violations = _recover_with_operator(world)
+        violations = _recover_with_operator(world) or _await_outlets(world)
         world.chronicle.append(RecoveryPeriodEnded(world.time.now_ms))
     return violations
+
+
+def _await_outlets(world: World) -> list[str]:
+    """Give the cluster time to restore the outlets that are still off. S19 judges the result."""
+    until_ms = world.time.now_ms + OUTLETS_MS
+    while world.sockets.has_outlet_off() and world.time.now_ms < until_ms:
+        if not _advance_until(world, world.time.now_ms + LOOK_MS):
+            return [_describe_livelock(world)]
+    return []
 
 
 def _simulate_faults_and_operations(world: World) -> list[str]:

@@ -351,6 +351,8 @@ class World:
         self.races.monitor_connectivity(machine, machine.daemon)
         if any(device.trouble in MISLEADING for device in self.scenario.devices):
             self.device_checks.watch(machine, daemon)
+        if self.scenario.devices:
+            self.devices.watch(machine, daemon)
         if self.scenario.readiness:
             start_readiness_checks(
                 self.time,

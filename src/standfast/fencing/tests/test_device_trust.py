@@ -13,15 +13,17 @@ from standfast.fencing.metadata import AgentMetadata, AgentParameter
 from standfast.fencing.method import DeviceTask, plan_method_tasks
 from standfast.fencing.method_execution import (
     MAY_BE_SUSPENDED,
+    STAYS_OFF,
     DeviceResponse,
     MethodOutcome,
     execute_fence_method,
     restore_device,
 )
+from standfast.fencing.switched_outlets import OutletJournal
 
 METADATA = AgentMetadata(
     name="fence_x",
-    parameters=(AgentParameter(name="action", default="reboot"),),
+    parameters=(AgentParameter(name="action", default="reboot"), AgentParameter(name="method")),
     actions=frozenset({"on", "off", "reboot", "status"}),
 )
 
@@ -41,6 +43,7 @@ def run_method(steps, *, on, distrusted=(), kind=EvidenceKind.REPORTS_OFF, is_la
         (),
         lambda *_: None,
         lambda: None,
+        journal=OutletJournal(lambda: 0),
         list_distrusted=lambda: evidence if switched or not is_late else (),
     )
     answer = None
@@ -77,13 +80,13 @@ def test_method_without_a_trusted_power_device_fails_and_switches_nothing(steps)
 
 
 def test_evidence_that_arrives_during_the_method_counts():
-    assert run_method((A,), on="", distrusted=(A,), is_late=True) == (REFUSED, ["off a"])
+    assert run_method((A,), on="a", distrusted=(A,), is_late=True) == (REFUSED, ["off a"])
 
 
 @pytest.mark.parametrize("agent", ["fence_apc", "fence_virsh"])
 def test_dead_supply_or_former_hypervisor_does_not_block_and_stays_off(agent):
     steps = build_step("a", agent), build_step("b", agent)
-    assert run_method(steps, on="b", distrusted=steps[:1]) == (MethodOutcome(), ["off a", "off b", "on b"])
+    assert run_method(steps, on="b", distrusted=steps[:1]) == (MethodOutcome(), ["off b", "on b"])
 
 
 def test_device_that_is_on_again_is_used_unless_it_has_switched_the_wrong_machine():
@@ -97,12 +100,29 @@ def test_device_that_is_on_again_is_used_unless_it_has_switched_the_wrong_machin
 def test_guest_is_started_only_if_the_fencing_has_powered_it_off(agent):
     explicit = build_step("a", agent, action="off"), build_step("a", agent, action="on")
     for steps in ((build_step("a", agent),), explicit):
-        assert run_method(steps, on="") == (MethodOutcome(extra=MAY_BE_SUSPENDED), ["off a"])
+        assert run_method(steps, on="") == (MethodOutcome(extra=MAY_BE_SUSPENDED), [])
         assert run_method(steps, on="a") == (MethodOutcome(), ["off a", "on a"])
 
 
-def test_server_that_was_already_off_is_powered_on():
-    assert run_method((A,), on="") == (MethodOutcome(), ["off a", "on a"])
+@pytest.mark.parametrize(
+    "steps", [(A,), (A, B), (build_step("a", action="off"), build_step("a", action="on"))]
+)
+def test_server_that_was_already_off_stays_off(steps):
+    assert run_method(steps, on="") == (MethodOutcome(extra=STAYS_OFF), [])
+
+
+def test_only_the_supply_that_was_on_is_switched_on_again():
+    assert run_method((A, B), on="b") == (MethodOutcome(), ["off b", "on b"])
+
+
+def test_unknown_agent_gets_off_although_it_reports_off():
+    assert run_method((build_step("a", "fence_site"),), on="") == (MethodOutcome(extra=STAYS_OFF), ["off a"])
+
+
+def test_power_cycle_is_sent_only_to_a_machine_that_is_on():
+    steps = (build_step("a", "fence_ipmilan", method="cycle"),)
+    assert run_method(steps, on="") == (MethodOutcome(extra=STAYS_OFF), [])
+    assert run_method(steps, on="a") == (MethodOutcome(), ["reboot a"])
 
 
 def test_timeouts_and_credentials_do_not_correct_a_device():
@@ -131,7 +151,7 @@ def test_configured_on_is_sent_to_an_unknown_agent() -> None:
 
 @pytest.mark.parametrize("agent", ["fence_ovm", "fence_skalar", "fence_nutanix_ahv"])
 def test_agent_that_reports_a_suspended_guest_as_off_does_not_start_it(agent) -> None:
-    assert run_method((build_step("a", agent),), on="") == (MethodOutcome(extra=MAY_BE_SUSPENDED), ["off a"])
+    assert run_method((build_step("a", agent),), on="") == (MethodOutcome(extra=MAY_BE_SUSPENDED), [])
 
 
 def test_stored_key_is_that_of_earlier_releases() -> None:

@@ -7,7 +7,14 @@ import pytest
 from standfast.conf.model import FenceMethod, FenceStep
 from standfast.fencing.metadata import AgentMetadata, AgentParameter
 from standfast.fencing.method import plan_method_tasks
-from standfast.fencing.method_execution import DeviceResponse, MethodOutcome, execute_fence_method
+from standfast.fencing.method_execution import (
+    ALREADY_OFF,
+    STAYS_OFF,
+    DeviceResponse,
+    MethodOutcome,
+    execute_fence_method,
+)
+from standfast.fencing.switched_outlets import OutletJournal
 
 FULL = AgentMetadata(
     name="fence_apc",
@@ -33,6 +40,7 @@ def carried_out(
         ("vapp1",),
         lambda task, answer: told.append(answer.reason),
         lambda: asked.append("it is off"),
+        journal=OutletJournal(lambda: 0),
     )
     replies = iter(answers)
     question = next(talk)
@@ -46,14 +54,14 @@ def carried_out(
 
 
 def test_both_supplies_are_off_at_one_moment_before_any_is_given_back() -> None:
-    asked, ending, told = carried_out("ab", [DONE, DONE, OFF, DONE, DONE, OFF, OFF, DONE, DONE])
+    asked, ending, told = carried_out("ab", [ON, ON, DONE, DONE, OFF, DONE, DONE, OFF, OFF, DONE, DONE])
     off = ["a list", "a off", "a status", "b list", "b off", "b status", "a status"]
-    assert asked == [*off, "it is off", "a on", "b on"]
+    assert asked == ["a status", "b status", *off, "it is off", "a on", "b on"]
     assert (ending, told) == (MethodOutcome(), ["", "", "", ""])
 
 
 def test_power_that_is_not_given_back_is_reported_and_is_no_failure() -> None:
-    _, ending, told = carried_out("a", [DONE, DONE, OFF, SILENT])
+    _, ending, told = carried_out("a", [ON, DONE, DONE, OFF, SILENT])
     assert ending == MethodOutcome(extra="; but it could not be powered on again: no answer")
     assert told == ["", "no answer"]
 
@@ -72,6 +80,21 @@ def test_power_that_is_not_given_back_is_reported_and_is_no_failure() -> None:
 def test_method_fails_unless_every_device_says_that_the_node_is_off(
     answers: list[DeviceResponse], words: str
 ) -> None:
-    _, ending, told = carried_out("ab", answers)
+    _, ending, told = carried_out("ab", [ON, ON, *answers])
     assert words in ending.reason
     assert told[-1] == ending.reason
+
+
+def test_nothing_is_switched_unless_every_device_answers() -> None:
+    asked, ending, told = carried_out("ab", [ON, SILENT])
+    assert (asked, ending.reason, told) == (["a status", "b status"], "no answer", ["no answer"])
+
+
+def test_one_wrong_answer_does_not_count_as_off() -> None:
+    asked, ending, _ = carried_out("a", [OFF, DONE, ON, DONE, OFF, DONE])
+    assert (asked[-4:], ending) == (["a off", "a status", "it is off", "a on"], MethodOutcome())
+
+
+def test_machine_that_goes_off_by_itself_after_the_query_stays_off() -> None:
+    asked, ending, _ = carried_out("a", [ON, DONE, DeviceResponse(exit_code=0, output=ALREADY_OFF), OFF])
+    assert ("a on" in asked, ending) == (False, MethodOutcome(extra=STAYS_OFF))

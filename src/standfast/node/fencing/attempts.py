@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 from standfast.cluster.fencing.fence_lease import explain_unsafe_wait
 from standfast.cluster.participant_events import Event, FenceAttemptEnded
@@ -98,6 +99,10 @@ class FenceAttemptRunner:
             await asyncio.wait([cancel], timeout=_LEASE_POLL_S)
             if cancel.done():
                 return
+
+        def count_waited_s() -> int:
+            return (self._compute_credit_s(attempt[0], begun_ms) or credit_s) - credit_s
+
         victim, others, objection = self._revalidate_attempt(attempt, credit_s)
         if victim is None:
             logger.error("fence.refused", extra={"victim": attempt[0], "reason": objection})
@@ -108,7 +113,7 @@ class FenceAttemptRunner:
             done = FenceOperationResult(ok=False, text=text, runs=(run,))
         else:
             await self._let_start(attempt[0], cancel)
-            done = await self._fence(attempt, victim, others, cancel, off)
+            done = await self._fence(attempt, victim, others, cancel, off=off, count_waited_s=count_waited_s)
         if cancel.done():
             logger.info("fence.cancelled", extra={"victim": attempt[0]})
             return
@@ -124,7 +129,9 @@ class FenceAttemptRunner:
         victim: ClusterNode,
         others: tuple[str, ...],
         cancel: asyncio.Future[None],
+        *,
         off: Callable[[FenceOperationResult], None],
+        count_waited_s: Callable[[], int],
     ) -> FenceOperationResult:
         verdict = await self._decide_race(victim, attempt[2], cancel)
         listening, logged = self._get_victim_context(attempt)
@@ -136,12 +143,13 @@ class FenceAttemptRunner:
             return FenceOperationResult(
                 ok=False, text=verdict.describe_deferral(name, victim.name), deferral=verdict.deferral
             )
-        if listening is None or verdict is PEER_IS_OFF:  # a node that is off cannot rejoin
-            return await self._devices.fence(victim, others, cancel, off=off, logged=logged)
-        listening.grant_head_start(0 if verdict is None else verdict.head_start_ms)
-        return await self._devices.fence(
-            victim, others, cancel, off=off, listen=listening.wait_for_rejoin, logged=logged
+        fence = partial(
+            self._devices.fence, victim, others, cancel, off=off, logged=logged, count_waited_s=count_waited_s
         )
+        if listening is None or verdict is PEER_IS_OFF:  # a node that is off cannot rejoin
+            return await fence()
+        listening.grant_head_start(0 if verdict is None else verdict.head_start_ms)
+        return await fence(listen=listening.wait_for_rejoin)
 
     def _get_victim_context(self, attempt: AttemptId) -> tuple[PeerRejoinWait | None, LoggedDeviceResults]:
         """Return the state shared by the attempts on this victim: the rejoin wait, and the device results already logged."""

@@ -3,7 +3,8 @@
 import asyncio
 import logging
 import re
-from collections.abc import Awaitable, Callable, Collection
+import time
+from collections.abc import Awaitable, Callable, Collection, Generator
 
 from msgspec import Struct
 
@@ -16,6 +17,7 @@ from standfast.fencing.arguments import compute_agent_timeout_ms, get_configured
 from standfast.fencing.device_trust import (
     DeviceEvidence,
     explain_distrusted_method,
+    find_distrust,
     is_power_device,
     order_methods,
 )
@@ -23,18 +25,22 @@ from standfast.fencing.metadata import AgentMetadata
 from standfast.fencing.method import DeviceTask, MethodTasks, plan_method_tasks
 from standfast.fencing.method_execution import (
     IS_OFF,
+    IS_ON,
     LIST,
     REBOOT,
     STATUS,
+    DeviceCommand,
     DeviceResponse,
     MethodOutcome,
     execute_fence_method,
     restore_device,
+    restore_if_off,
     select_restores,
 )
 from standfast.fencing.record import shorten_agent_output
 from standfast.fencing.sbd import find_sbd_target
-from standfast.fencing.watchdog_wait import find_objection
+from standfast.fencing.switched_outlets import OutletJournal
+from standfast.fencing.watchdog_wait import find_objection, shorten_watchdog_wait
 from standfast.ids import NodeId
 from standfast.node.agents.executor import AgentCommand, AgentExecutor, AgentOutcome
 from standfast.node.agents.installed_fence_agents import FenceAgentCatalog
@@ -47,6 +53,7 @@ from standfast.wire.control.fencing import AgentRun, Result
 
 METHODS_MAX = 8  # methods of one node that are tried
 LIST_MS_MAX = 10_000  # longest wait for a device's list of plugs before a victim is fenced
+STATUS_S_MAX = 3.0  # age up to which the answer to another query serves as a method's first status
 _LOG_PREFIX = re.compile(r"^(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d+ [A-Z]+: |[A-Z]+:root:)")  # agents' log prefix
 
 LoggedDeviceResults = dict[tuple[str, str], str]
@@ -78,14 +85,17 @@ class FenceDeviceController:
         gate: AgentCallGate,
         catalog: FenceAgentCatalog,
         list_distrusted: Callable[[NodeId], Collection[DeviceEvidence]] = lambda _: (),
+        journal: OutletJournal | None = None,
     ) -> None:
-        """`list_distrusted` returns the cluster's evidence against a node's devices."""
+        """`list_distrusted` returns the cluster's evidence against a node's devices. The default journal is not stored."""
+        self.journal = journal or OutletJournal(lambda: int(time.time()))
         self._list_distrusted = list_distrusted
         self.catalog = catalog
         self._executor = executor
         self._gate = gate
         self._loop = asyncio.get_running_loop()
         self._longest: dict[tuple[str, str], int] = {}  # longest successful run, by device and action
+        self._statuses: dict[FenceStep, tuple[float, DeviceResponse]] = {}  # with the time of each answer
 
     async def fence(
         self,
@@ -98,14 +108,18 @@ class FenceDeviceController:
         listen: WaitForPeer | None = None,
         logged: LoggedDeviceResults | None = None,
         retested: Collection[DeviceEvidence] = (),
-        is_drill: bool = False,
+        count_waited_s: Callable[[], int] = lambda: 0,
     ) -> FenceOperationResult:
         """Try the victim's fence methods in order until one succeeds completely. `others` names the other nodes.
 
         `off` is called when the victim is off and has yet to be powered on. `listen` is awaited before a method
         switches anything, and may return an unresponsive device. Results in `logged` are not logged again; the caller
         keeps it between attempts. The evidence in `retested` is disregarded, so the caller must verify the result.
+
+        The wait for a watchdog runs while earlier methods are tried. `count_waited_s` returns how much of that wait is
+        known to be over, which can be more than the duration of this call.
         """
+        begun_at = self._loop.time()
         logged = {} if logged is None else logged
         reasons: list[str] = []
         runs: list[AgentRun] = []
@@ -117,7 +131,7 @@ class FenceDeviceController:
         def list_distrusted() -> list[DeviceEvidence]:
             return [evidence for evidence in self._list_distrusted(victim.nodeid) if evidence not in retested]
 
-        for number, method in order_methods(victim.methods[:METHODS_MAX], retested, is_drill=is_drill):
+        for number, method in order_methods(victim.methods[:METHODS_MAX], retested, is_drill=False):
             if cancel.done():
                 return FenceOperationResult(ok=False, text="cancelled", runs=tuple(runs))
             agents = ", ".join(dict.fromkeys(step.agent for step in method.steps))
@@ -131,7 +145,8 @@ class FenceDeviceController:
             work = _MethodExecution(
                 self, victim, others, number, note, on_power_off=is_off, wait_for_rejoin=listen, logged=logged
             )
-            outcome = await work.execute(method, list_distrusted, cancel)
+            waited_s = max(int(self._loop.time() - begun_at), count_waited_s())
+            outcome = await work.execute(shorten_watchdog_wait(method, waited_s), list_distrusted, cancel)
             if cancel.done():
                 return FenceOperationResult(ok=False, text="cancelled", runs=tuple(runs))
             if not outcome.reason:
@@ -164,28 +179,44 @@ class FenceDeviceController:
                 ok=False, text="its fence method has changed, or its agent is unavailable"
             )
         reboots = {run.step: True for run in cuts if (run.method, run.action) == (cuts[-1].method, REBOOT)}
-        runs = [
-            _build_agent_run(cuts[-1].method, task, await self._resume_restore(task, node.name, cancel))
-            for task in select_restores(tasks, self._list_distrusted(node.nodeid), reboots)
-        ]
+        unswitched = {run.step for run in cuts if (run.method, run.action) == (cuts[-1].method, STATUS)}
+        # The previous release records "off" also for an outlet that was off while its node ran.
+        distrusted = self._list_distrusted(node.nodeid)
+        found_off = [t for t in tasks.cuts if t.step in unswitched or find_distrust(distrusted, t.device)]
+        runs = []
+        for task in select_restores(tasks, found_off, reboots):
+            procedure = restore_if_off(task) if task.starts_by_reboot else restore_device(task)
+            answer = await self.run_procedure(procedure, node.name, cancel)
+            runs.append(_build_agent_run(cuts[-1].method, task, answer or DeviceResponse()))
         reasons = [run.said for run in runs if run.result is not Result.SUCCESS]
         return FenceOperationResult(ok=not reasons, text="; ".join(reasons), runs=tuple(runs))
 
-    async def _resume_restore(
-        self, task: DeviceTask, nodename: str, cancel: asyncio.Future[None]
-    ) -> DeviceResponse:
-        """Switch a device on, without rebooting a node that the interrupted attempt has already started."""
-        if task.starts_by_reboot:
-            answer = await self.run_action(task, STATUS, nodename, cancel)
-            if answer.exit_code != IS_OFF:
-                return answer
-        procedure = restore_device(task)
-        command = next(procedure)
+    async def run_procedure[T](
+        self,
+        procedure: Generator[DeviceCommand, DeviceResponse, T],
+        nodename: str,
+        cancel: asyncio.Future[None],
+    ) -> T | None:
+        """Run the device commands of a procedure, and return its result, or None if it was cancelled.
+
+        The first status of a device is taken from a query that has just been answered, such as that of the power probe.
+        That saves a login, and no node counts as off without a further query.
+        """
+        now = self._loop.time()
+        known = {step: answer for step, (at, answer) in self._statuses.items() if now - at <= STATUS_S_MAX}
+        self._statuses.clear()
         try:
+            command = next(procedure)
             while True:
-                command = procedure.send(await self.run_action(task, command.action, nodename, cancel))
+                answer = known.pop(command.task.device, None)
+                if answer is None or command.action != STATUS:
+                    limit_ms = LIST_MS_MAX if command.action == LIST else 0
+                    answer = await self.run_action(command.task, command.action, nodename, cancel, limit_ms)
+                if cancel.done():
+                    return None
+                command = procedure.send(answer)
         except StopIteration as end:
-            result: DeviceResponse = end.value
+            result: T = end.value
             return result
 
     def find_sbd_disks(
@@ -307,6 +338,8 @@ class FenceDeviceController:
         if cancel.done() or not await self._gate.wait_until_permitted(cancel):
             return DeviceResponse(reason="cancelled", result=Result.FORK)
         begun_at = self._loop.time()
+        if action != LIST:
+            self._statuses.pop(device, None)
         disks = self.find_sbd_disks(device, metadata, nodename) if not action or action in CUTS else None
         if disks is None:
             outcome, doubt = await self._executor.run(order, cancel), ""
@@ -323,7 +356,10 @@ class FenceDeviceController:
         if outcome.exit_code == 0:
             key = (device.device, action)
             self._longest[key] = max(ms, self._longest.get(key, 0))
-        return _interpret_outcome(task, outcome, secrets, limit_ms, ms)
+        answer = _interpret_outcome(task, outcome, secrets, limit_ms, ms)
+        if action == STATUS and answer.exit_code in {IS_ON, IS_OFF}:
+            self._statuses[device] = self._loop.time(), answer
+        return answer
 
 
 class _MethodExecution:
@@ -375,21 +411,11 @@ class _MethodExecution:
             self._others,
             self._record_result,
             self._on_power_off,
+            journal=self._devices.journal,
             list_distrusted=list_distrusted,
         )
-        try:
-            question = next(procedure)
-            while True:
-                limit_ms = LIST_MS_MAX if question.action == LIST else 0
-                answer = await self._devices.run_action(
-                    question.task, question.action, self._victim.name, cancel, limit_ms
-                )
-                if cancel.done():
-                    return MethodOutcome(reason="cancelled")
-                question = procedure.send(answer)
-        except StopIteration as end:
-            outcome: MethodOutcome = end.value
-            return outcome
+        outcome = await self._devices.run_procedure(procedure, self._victim.name, cancel)
+        return outcome or MethodOutcome(reason="cancelled")
 
     def _record_result(self, task: DeviceTask, answer: DeviceResponse) -> None:
         run = _build_agent_run(self._number, task, answer)

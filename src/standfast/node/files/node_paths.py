@@ -131,6 +131,11 @@ class NodePaths(Struct, frozen=True, kw_only=True):
         return self.state_dir / "race.json"
 
     @property
+    def switched_outlets(self) -> Path:
+        """The journal of the outlets that this node has switched off, and has yet to switch on again."""
+        return self.state_dir / "outlets.json"
+
+    @property
     def versions(self) -> Path:
         """The directory that archives the versions of cluster.conf that have been active."""
         return Path(paths_under(self.prefix).versions)

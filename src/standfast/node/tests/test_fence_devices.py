@@ -76,7 +76,7 @@ def test_unknown_agent_is_confirmed_off_and_then_starts_its_node_by_reboot(
 ) -> None:
     done = fence(tmp_path, victim(plugs.folder, one()))
     assert done.ok, done
-    assert plugs.asked == ["list 2", "off 2", "status 2", "reboot 2"]
+    assert plugs.asked == ["status 2", "list 2", "off 2", "status 2", "reboot 2"]
     assert plugs.is_on("2")
 
 
@@ -89,7 +89,8 @@ def test_two_supplies_are_both_off_at_one_moment(plugs: Plugs, tmp_path: Path) -
     done = fence(tmp_path, victim(plugs.folder, TWO))
     assert done.ok, done
     switched = [line for line in plugs.asked if not line.startswith("list")]
-    assert switched == ["off 2", "status 2", "off 3", "status 3", "status 2", "reboot 2", "reboot 3"]
+    assert switched[:2] == ["status 2", "status 3"]
+    assert switched[2:] == ["off 2", "status 2", "off 3", "status 3", "status 2", "reboot 2", "reboot 3"]
 
 
 def test_supply_that_came_back_before_the_other_was_off_fails_the_method(
@@ -111,7 +112,7 @@ def test_supply_that_came_back_before_the_other_was_off_fails_the_method(
         ("killed", False, "was killed by a signal"),
         ("floods", True, "method power"),
         ("binary", True, "method power"),
-        ("mute", False, "cannot confirm that the node is off"),
+        ("mute", False, 'device "pdu" returned 1'),
     ],
 )
 def test_bad_device_never_counts_as_off_unless_it_is(
@@ -146,7 +147,7 @@ def test_plug_that_the_device_calls_by_another_nodes_name_is_not_switched(
 ) -> None:
     (plugs.folder / "names").write_text("1,vapp2\n2,VAPP1_psu\n")
     done = fence(tmp_path, victim(plugs.folder, one()))
-    assert (done.ok, plugs.is_on("2"), plugs.asked) == (False, True, ["list 2"])
+    assert (done.ok, plugs.is_on("2"), plugs.asked) == (False, True, ["status 2", "list 2"])
     assert 'labels plug 2 "vapp1", not "vapp2"' in done.text
 
 

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable
+from functools import partial
 
 from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
 from standfast.cluster.participant_events import FenceAttemptEnded
@@ -15,11 +16,25 @@ from standfast.devtools.simulation.timeline import Timeline
 from standfast.fencing.domain import AttemptId
 from standfast.fencing.method import plan_method_tasks
 from standfast.fencing.method_execution import (
+    DeviceCommand,
     DeviceResponse,
     MethodExecution,
     MethodOutcome,
     execute_fence_method,
+    restore_outlet,
 )
+from standfast.fencing.switched_outlets import (
+    RETRY_S,
+    OutletAction,
+    OutletJournal,
+    SwitchedOutlet,
+    build_restore_task,
+    decide_outlet_action,
+)
+from standfast.ids import NodeId
+from standfast.node.control.status_line import is_active_member
+
+LOOK_MS = 1_000  # interval at which a daemon looks at its journal of outlets
 
 
 class DeviceAgents:
@@ -39,6 +54,59 @@ class DeviceAgents:
         self._counts = counts
         self._sockets = sockets
         self._feed = feed
+        self._journals: dict[NodeId, OutletJournal] = {}  # each on its machine's disk
+
+    def watch(self, machine: Machine, daemon: Daemon) -> None:
+        """Let a daemon restore the outlets of its journal until it exits."""
+        journal = self._journals.setdefault(machine.nodeid, OutletJournal(lambda: self._time.now_ms // 1000))
+        retry_ms: dict[SwitchedOutlet, int] = {}
+
+        def decide(outlet: SwitchedOutlet) -> OutletAction:
+            state = daemon.participant.session.state
+            if machine.daemon is not daemon or state is None or not is_active_member(daemon.participant):
+                return OutletAction.WAIT
+            members = (member.nodeid for member in state.members)
+            return decide_outlet_action(journal, outlet, state.fence, state.config.nodes, members)
+
+        def restore(outlet: SwitchedOutlet) -> None:
+            nodes = daemon.participant.session.state.config.nodes if daemon.participant.session.state else ()
+            node = next(node for node in nodes if node.name == outlet.victim)
+            task = build_restore_task(outlet, node)
+            assert task is not None
+            procedure = restore_outlet(journal, outlet, task)
+
+            def send(command: DeviceCommand) -> None:
+                self._time.call_in(self._sockets.get_response_time_ms(command), partial(answered, command))
+
+            def answered(command: DeviceCommand) -> None:
+                if machine.frozen_since is None and decide(outlet) is OutletAction.RESTORE:
+                    try:
+                        send(
+                            procedure.send(
+                                self._sockets.execute_request(command, machine.nodeid, node.nodeid)
+                            )
+                        )
+                    except StopIteration:
+                        retry_ms[outlet] = self._time.now_ms + RETRY_S * 1000
+                    else:
+                        return
+                self._time.call_in(LOOK_MS, look)
+
+            send(next(procedure))
+
+        def look() -> None:
+            if machine.daemon is not daemon or machine.defer_if_frozen(look):
+                return
+            for outlet in journal.outlets:
+                action = decide(outlet)
+                if action is OutletAction.FORGET:
+                    journal.remove(outlet)
+                elif action is OutletAction.RESTORE and retry_ms.get(outlet, 0) <= self._time.now_ms:
+                    restore(outlet)
+                    return
+            self._time.call_in(LOOK_MS, look)
+
+        self._time.call_in(LOOK_MS, look)
 
     def begin(self, machine: Machine, daemon: Daemon, attempt: AttemptId, victim: Machine) -> None:
         """Try the victim's fence methods in order until one succeeds completely."""
@@ -53,7 +121,11 @@ class DeviceAgents:
         others = tuple(other.name for other in state.config.nodes if other is not node)
         work = _FenceAttempt(machine, daemon, attempt)
         work.procedure = _try_fence_methods(
-            daemon, node, others, lambda: self._handle_victim_powered_off(work)
+            daemon,
+            node,
+            others,
+            self._journals[machine.nodeid],
+            lambda: self._handle_victim_powered_off(work),
         )
         self._send_next_request(work, None)
 
@@ -111,7 +183,11 @@ class _FenceAttempt:
 
 
 def _try_fence_methods(
-    daemon: Daemon, node: ClusterNode, others: tuple[str, ...], off: Callable[[], None]
+    daemon: Daemon,
+    node: ClusterNode,
+    others: tuple[str, ...],
+    journal: OutletJournal,
+    off: Callable[[], None],
 ) -> MethodExecution:
     ending = MethodOutcome(reason="no method")
     for method in node.methods:
@@ -122,6 +198,7 @@ def _try_fence_methods(
             others,
             lambda _task, _answer: None,
             off,
+            journal=journal,
             list_distrusted=lambda: list_distrusted_devices(daemon.participant.session.state, node.nodeid),
         )
         if not ending.reason:

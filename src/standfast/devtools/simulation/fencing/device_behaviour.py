@@ -7,6 +7,8 @@ from msgspec.structs import replace
 from standfast.conf.model import ClusterNode
 from standfast.devtools.simulation.chronicle import (
     FalseFenceReport,
+    OutletReset,
+    OutletSwitched,
     Step,
     StorageAccessLost,
     StorageAccessRestored,
@@ -14,7 +16,15 @@ from standfast.devtools.simulation.chronicle import (
 from standfast.devtools.simulation.fencing.device_wiring import MISLEADING, Device, DeviceFault
 from standfast.devtools.simulation.machine import Machine
 from standfast.devtools.simulation.timeline import Timeline, derive_rng
-from standfast.fencing.method_execution import IS_OFF, IS_ON, LIST, STATUS, DeviceCommand, DeviceResponse
+from standfast.fencing.method_execution import (
+    ALREADY_OFF,
+    IS_OFF,
+    IS_ON,
+    LIST,
+    STATUS,
+    DeviceCommand,
+    DeviceResponse,
+)
 from standfast.ids import NodeId
 from standfast.wire.control.fencing import Result
 
@@ -60,8 +70,16 @@ class SimulatedFenceDevices:
 
     def handle_manual_power_on(self, machine: Machine) -> None:
         """Restore everything that a manually powered-on machine needs to run."""
-        self._off = {(name, nodeid) for name, nodeid in self._off if nodeid != machine.nodeid}
+        has_power = self._has_power(machine.nodeid)
+        for name, nodeid in sorted(self._off):
+            if nodeid == machine.nodeid and (not has_power or self._devices[name].storage):
+                self._off.remove((name, nodeid))
+                self._chronicle.append(OutletReset(self._time.now_ms, nodeid, name))
         self._cut_off.discard(machine.nodeid)
+
+    def has_outlet_off(self) -> bool:
+        """Whether any outlet or BMC is switched off."""
+        return any(not self._devices[name].storage for name, _ in self._off)
 
     def unfence(self, node: ClusterNode) -> None:
         """Switch on the node's unfence devices."""
@@ -89,10 +107,11 @@ class SimulatedFenceDevices:
     def reports_off(self, name: str, nodeid: NodeId) -> bool:
         """Whether a proven device reports a node as off. Only a BMC knows of a power loss that it has not caused."""
         device = self._devices[name]
-        is_off = (name, nodeid) in self._off or (
-            device.board_of == nodeid and not self._machines[nodeid].powered
-        )
-        return is_off and device.trouble not in (DeviceFault.FAILS, DeviceFault.HANGS)
+        return self._is_off(device, nodeid) and device.trouble not in (DeviceFault.FAILS, DeviceFault.HANGS)
+
+    def _is_off(self, device: Device, nodeid: NodeId) -> bool:
+        is_without_power = device.board_of == nodeid and not self._machines[nodeid].powered
+        return is_without_power or (device.name, nodeid) in self._off
 
     def mark_known_wrong(self, name: str, by: NodeId, victim: NodeId) -> None:
         """Note that node `by` has learned that a device reports a running node as off. That holds until it reports "on"."""
@@ -112,10 +131,8 @@ class SimulatedFenceDevices:
     def _is_outlet_off(self, device: Device, victim: NodeId) -> bool:
         if device.trouble is DeviceFault.UNUSED:
             return (device.name, victim) not in self._unused_on
-        return (
-            device.trouble is DeviceFault.LIES
-            or (device.name, self._find_machine_on_plug(device, victim)) in self._off
-        )
+        fed = self._find_machine_on_plug(device, victim)
+        return device.trouble is DeviceFault.LIES or self._is_off(device, fed)
 
     def _is_method_known_wrong(self, device: Device, by: NodeId, victim: NodeId) -> bool:
         """Whether a node knows that all devices of this one's method are wrong. One of two looks like a dead supply."""
@@ -129,7 +146,7 @@ class SimulatedFenceDevices:
             return DeviceResponse(exit_code=1, reason="no route to the device", result=Result.AGENT)
         if device.trouble in (DeviceFault.FAILS, DeviceFault.HANGS):
             if question.action == "off" and self._rng.random() < 0.3:
-                self._switch_outlet(device, victim, on=False)  # done, and the answer is lost
+                self._obey(device, victim, on=False)  # done, and the answer is lost
             return DeviceResponse(exit_code=None, reason="failed", result=Result.AGENT)
         fed = self._find_machine_on_plug(device, victim)
         if question.action == LIST:
@@ -145,8 +162,23 @@ class SimulatedFenceDevices:
             if question.action == "on":
                 self._unused_on.add((device.name, victim))
         elif device.trouble not in (DeviceFault.CLAIMS, DeviceFault.LIES):
-            self._switch_outlet(device, fed, on=question.action == "on")
+            if question.action == "off" and not device.storage and self._is_off(device, fed):
+                return DeviceResponse(exit_code=0, output=ALREADY_OFF)
+            self._obey(device, fed, on=question.action == "on")
         return DeviceResponse(exit_code=0)
+
+    def _obey(self, device: Device, nodeid: NodeId, *, on: bool) -> None:
+        """Switch an outlet as a fence agent has requested, unless it is in that state already."""
+        if not device.storage:
+            if self._is_off(device, nodeid) is not on:
+                return
+            self._chronicle.append(OutletSwitched(self._time.now_ms, nodeid, device.name, on))
+        self._switch_outlet(device, nodeid, on=on)
+
+    def _return_power(self, device: Device, nodeid: NodeId) -> None:
+        if (device.name, nodeid) in self._off:
+            self._chronicle.append(OutletReset(self._time.now_ms, nodeid, device.name))
+            self._switch_outlet(device, nodeid, on=True)
 
     def _switch_outlet(self, device: Device, nodeid: NodeId, *, on: bool) -> None:
         socket = (device.name, nodeid)
@@ -156,9 +188,7 @@ class SimulatedFenceDevices:
         else:
             self._off.add(socket)
             if device.trouble is DeviceFault.RETURNS:
-                self._time.call_in(
-                    self._rng.randint(*BACK_MS), lambda: self._switch_outlet(device, nodeid, on=True)
-                )
+                self._time.call_in(self._rng.randint(*BACK_MS), lambda: self._return_power(device, nodeid))
         self._time.log_line(f"{device.name} switches {machine.name} {'on' if on else 'off'}")
         if device.storage:
             self._set_storage_access(machine, on=on)

@@ -1,4 +1,4 @@
-"""Checks that a fenced node was really off, and that another node tries if one cannot reach a fence device.
+"""Checks that a fenced node was really off, that its power returns to what it was, and that the nodes take turns.
 
 Pure. Source: docs/reference/guarantees.md.
 """
@@ -43,6 +43,35 @@ def check_evidence_counts(history: Sequence[chronicle.Step]) -> verdict.Verdict:
             text = f"node {success.victim} counts as fenced by a device that was known to be wrong"
             return verdict.make_broken_verdict("S10", success.at_ms, text)
     return verdict.make_held_verdict("S10")
+
+
+def check_power_is_restored(history: Sequence[chronicle.Step]) -> verdict.Verdict:
+    """S19: fence agents switch on only what they have switched off, and leave no running machine without an outlet."""
+    switched_off: set[tuple[NodeId, str]] = set()
+    powered: set[NodeId] = set()
+    for step in history:
+        match step:
+            case chronicle.OutletSwitched(is_on=False):
+                switched_off.add((step.nodeid, step.device))
+            case chronicle.OutletSwitched() if (step.nodeid, step.device) not in switched_off:
+                text = (
+                    f"{step.device} switched node {step.nodeid} on, although no fencing had switched it off"
+                )
+                return verdict.make_broken_verdict("S19", step.at_ms, text)
+            case chronicle.OutletSwitched() | chronicle.OutletReset():
+                switched_off.discard((step.nodeid, step.device))
+            case chronicle.PowerOn():
+                powered.add(step.nodeid)
+            case chronicle.PowerOff():
+                powered.discard(step.nodeid)
+            case chronicle.RecoveryPeriodEnded():
+                for nodeid, device in sorted(switched_off):
+                    if nodeid in powered:
+                        text = f"node {nodeid} runs, but a fencing has left its outlet of {device} off"
+                        return verdict.make_broken_verdict("S19", step.at_ms, text)
+            case _:
+                pass
+    return verdict.make_held_verdict("S19")
 
 
 def truncate_at_false_fencing(history: Sequence[chronicle.Step]) -> Sequence[chronicle.Step]:

@@ -67,6 +67,7 @@ RULES = (
     fencing.check_evidence_counts,
     fencing.check_fenced_node_was_off,
     fencing.check_fencer_rotation,
+    fencing.check_power_is_restored,
     foreign_nodes.check_only_foreign_nodes_refused,
     daemon_restarts.check_restart_is_harmless,
     clients.check_reachable_node_wins,

@@ -25,7 +25,7 @@ from standfast.node.fencing.device_checks import FenceDeviceChecker
 from standfast.node.fencing.devices import FenceDeviceController, FenceOperationResult
 from standfast.node.fencing.fencelog import FenceLog
 from standfast.node.fencing.planned_devices import PlannedDeviceChecker
-from standfast.node.fencing.power_on import PowerOnRecovery
+from standfast.node.fencing.power_on import OutletRecovery, PowerOnRecovery, open_outlet_journal
 from standfast.node.fencing.power_probe import PowerProbe
 from standfast.node.fencing.race import FenceRaceArbiter, veto_fencing_on_key_mismatch
 from standfast.node.fencing.startup_grace import wait_for_booting_node
@@ -56,11 +56,13 @@ class FenceSubsystem(Subsystem):
             gate,
             FenceAgentCatalog(executor, build_agent_search_path(path), paths.prefix),
             lambda nodeid: list_distrusted_devices(participant().session.state, nodeid),
+            open_outlet_journal(paths.switched_outlets),
         )
         self._paths = paths
         self._wait_for_disks = wait_for_disks
         self._log = FenceLog(paths.fencings)
         self._power_on = PowerOnRecovery(me.nodeid, self._devices, self._log, history, tasks)
+        self._outlets = OutletRecovery(self._devices, self._log, history)
         self.handler = FenceHandler(
             me=me.nodeid,
             get_participant=participant,
@@ -112,6 +114,7 @@ class FenceSubsystem(Subsystem):
         """Check the fence devices and the router, and run the power probe, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._device_checker.run())
+            tasks.create_task(self._outlets.run())
             tasks.create_task(self._race.run())
             tasks.create_task(self._takeover.run())
             if self._has_corosync:
@@ -137,6 +140,7 @@ class FenceSubsystem(Subsystem):
         state = self._get_participant().session.state
         self._log.record_new_fencings(state)
         self._power_on.handle_state_change(self._get_active_state())
+        self._outlets.handle_state_change(self._get_active_state())
         self.handler.handle_state_change()
         self._device_checker.handle_state_change(state)
         if any(isinstance(asked, CancelHaltRequest) for asked in self._get_participant().own_work.asked):
