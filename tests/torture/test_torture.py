@@ -74,7 +74,7 @@ def test_primary_stays_available_with_an_impaired_node(seed: int, fault: str) ->
     assert " 1 impairments" in run_torture(*modes, f"--seed={seed}", f"--only={fault}")
 
 
-# With seed 0, the BMCs need 6.8 and 5.6 s, and the cable loses 60%.
+# With seed 0, the BMCs need 6.8 and 5.6 s, and the cable loses 45%.
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("fencing", "scenario"), [("services", "split"), ("watchdogs", "lossy-cable"), ("watchdogs", "shutdown")]

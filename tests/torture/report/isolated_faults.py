@@ -5,6 +5,7 @@ import signal
 import time
 from random import Random
 
+from tests.fencing.rack import OFF_DELAY_S_MAX
 from tests.torture.expectations import DRAINED, FROZEN
 from tests.torture.judge import Violation
 from tests.torture.operations import FENCING_WAIT_S, inject_fault
@@ -61,7 +62,8 @@ def _check_node_fault(trial: Trial, server: str, fault: str) -> None:
     else:
         trial.note_injection("kill daemon", node)
         trial.nodes.kill_daemon(node, signal.SIGKILL if fault == "dead daemon" else signal.SIGSTOP)
-    trial.watch(FENCING_WAIT_S, until=lambda: trial.judge.last_writes[server].node != node)
+    wait_s = FENCING_WAIT_S + OFF_DELAY_S_MAX * trial.workload.variant.has_bmcs
+    trial.watch(wait_s, until=lambda: trial.judge.last_writes[server].node != node)
     # Either of two nodes can lose a fence race.
     lost = [one for one, boot_id in boot_ids.items() if trial.boot_ids.get(one) != boot_id]
     has_won_race = fault == "partition" and len(others) == 1 and lost == others

@@ -20,7 +20,7 @@ from tests.torture.lease_faults import (
 from tests.torture.site.judge import SingleFault
 from tests.torture.trial import RECOVERY_TIMEOUT_S, Trial
 
-LOSSES = (60, 5, 90, 45, 15, 75, 30)  # percent
+LOSSES = (45, 5, 90, 60, 15, 75, 30)  # percent; the middle ones keep corosync from forming a membership
 LOSS_S = 75  # longer than a lease and its watchdog's timeout
 LONG_STOP_S = 180
 # One of two nodes that boots alone waits up to 60 s for its peer. Its own start and a head start add to that.
