@@ -94,12 +94,12 @@ def all_run_s(site: Site, command: Command, names: list[str]) -> tuple[float, fl
 
 
 def crashes(manager: Manager, site: Site) -> Figures:
-    """The node with the service loses its power, again and again. Without a power probe, a figure stands for both."""
+    """The node with the service loses its power, again and again. Drills then enable Standfast's power probe."""
     start(manager, site, *site.names)
     what = f"{len(site.names)} nodes: from a power loss to the first response"
     yield f"{what}, s", (plain_s := _measure_crashes_s(manager, site))
     has_probe = manager.enable_power_probe(site)
-    yield f"{what}, with the probe, s", _measure_crashes_s(manager, site) if has_probe else plain_s
+    yield f"{what}, after a drill, s", _measure_crashes_s(manager, site) if has_probe else plain_s
     if len(site.names) == 2:
         site.device_s = SLOW_DEVICE_S
         yield f"the same, if a device request takes {SLOW_DEVICE_S} s, s", _measure_crashes_s(manager, site)
