@@ -5,6 +5,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from itertools import combinations
 from pathlib import Path
 
 import pytest
@@ -114,9 +115,8 @@ def test_status_and_maintenance_mode_say_what_a_lease_cannot_promise(cluster: Cl
     cluster.run(f"{remedy} --yes")
     assert remedy not in cluster.run("standfast status --summary")
 
-    (warning,) = json.loads(cluster.run("standfast cluster maintenance on --json"))["warnings"]
-    assert "a node that loses quorum still stops its services" in warning
-    assert "its watchdog can reset it" in cluster.run("standfast status --json")
+    assert json.loads(cluster.run("standfast cluster maintenance on --json"))["warnings"] == []
+    assert "its watchdog can reset it" not in cluster.run("standfast status --json")
     cluster.lab.freeze("vapp3")
     cluster.wait_for(lambda status: any(node.victim for node in status.nodes))
     refusal = cluster.lab.node("vapp2").run(("standfast", "fence", "node", "vapp3", "--yes"))
@@ -128,14 +128,22 @@ def test_status_and_maintenance_mode_say_what_a_lease_cannot_promise(cluster: Cl
 
 
 @pytest.mark.long
-def test_maintenance_mode_warns_of_a_watchdog_that_is_disabled_but_still_armed(cluster: Cluster) -> None:
+@pytest.mark.timeout(400)
+def test_maintenance_mode_disarms_the_leases_and_its_end_arms_them(cluster: Cluster) -> None:
     cluster.run(ENABLE)
-    cluster.run("standfast fence device set watchdog watchdog_timeout=30 --yes")
-    cluster.lab.kill("vapp3")
-    cluster.wait_for(lambda status: any(node.victim for node in status.nodes))
-    cluster.run(DISABLE)
-    (warning,) = json.loads(cluster.run("standfast cluster maintenance on --dry-run --json"))["warnings"]
-    assert ("its watchdog can reset it" in warning, list_armed(cluster, NODES[:2])) == (True, list(NODES[:2]))
+    server = cluster.run(FIND_SERVICE, "vapp1")
+    cluster.run("standfast cluster maintenance on")
+    for pair in combinations(NODES, 2):
+        cluster.lab.cut(*pair)
+    cluster.wait_for(lambda status: not status.quorate, "vapp1")
+    time.sleep(45)  # longer than a lease and a watchdog timeout
+    cluster.lab.heal()
+    await_members(cluster)
+    assert (cluster.run(FIND_SERVICE, "vapp1"), cluster.list_resets()) == (server, [])
+
+    cluster.run("standfast cluster maintenance off --yes")
+    cluster.lab.freeze("vapp1")
+    eventually(lambda: len(cluster.list_resets()) == 1)
 
 
 @pytest.mark.long

@@ -73,7 +73,7 @@ def test_isolated_owner_with_an_ineffective_watchdog_resets_before_the_failover(
 
 
 @EACH_WATCHDOG
-def test_node_resets_in_maintenance_mode_although_its_daemon_started_nothing(
+def test_node_that_is_cut_off_in_maintenance_mode_keeps_running_and_is_awaited(
     lab: StorageLab, index: int
 ) -> None:
     node, operator = lab.machines[index], lab.machines[2]
@@ -83,14 +83,16 @@ def test_node_resets_in_maintenance_mode_although_its_daemon_started_nothing(
     lab.disconnect_network(node.name)
     operator.wait_until(f"clustat | grep '{node.name} .*Offline'")
 
-    # The cluster cannot know that the watchdog of an absent node is armed, so it does not count a wait as a fencing.
+    # Its watchdog is disarmed, so the cluster does not count a wait as a fencing.
     refusal = operator.run(f"standfast fence node {node.name} --yes")
     assert (refusal.returncode, "standfast fence confirm" in refusal.stdout + refusal.stderr) == (1, True), (
         refusal
     )
-    node.wait_until(f"! {SERVES}")
-    assert count_resets(lab, node) == resets + 1
+    assert operator.run("standfast cluster maintenance off --yes --force").returncode == 1
+    node.shell(SERVES)
+    assert count_resets(lab, node) == resets
 
+    lab.reconnect_network(node.name)
     operator.wait_until(ALL_ONLINE)
     operator.wait_until("standfast cluster maintenance off --yes --force --wait")
 

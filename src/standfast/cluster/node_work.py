@@ -97,6 +97,7 @@ class NodeWork(Struct, frozen=True, kw_only=True):
     dlm: DlmPhase | None = None  # None: this daemon has not dealt with the lock manager
     endpoints: dict[ServiceName, EndpointResults] = {}
     armed_plans: tuple[str, ...] = ()  # digests of the self-fencing plans that the watcher enforces
+    is_disarmed: bool = False  # the watcher has reported that it has no plan
     uses_locks: bool = False
     is_suspended: bool = False  # for maintenance
     surveying: bool = False

@@ -237,7 +237,8 @@ def compute_permission(node: Participant) -> Permission:
         is_last=session.state is not None and session.state.halt is not None and is_last_member(session),
         view_protocol=find_common_protocol(session),
         config=session.config,
-        keeps_services=bool(must_stop) and may_keep_services(session),
+        keeps_services=bool(must_stop)
+        and may_keep_services(session, is_disarmed=not node.own_work.armed_plans),
         may_write_config=not store_writing.is_writing_renamed_decisions(session, node.store_work)
         and not store_writing.is_writing_lone_updates(session, node.store_work),
     )
@@ -611,8 +612,8 @@ def apply_work_event(own_work: NodeWork, event: WorkEvent, local_ms: int) -> Nod
                 deferral=event.deferral,
             )
             return node_work.record_fence_result(own_work, ended)
-        case events.WatchdogArmed(plans=plans):
-            return replace(own_work, armed_plans=plans)
+        case events.WatchdogArmed():
+            return replace(own_work, armed_plans=event.plans, is_disarmed=event.is_disarmed)
         case events.ReadinessChecked():
             return replace(own_work, readiness=event.results, awaits_readiness=event.is_pending)
         case events.DevicesChecked(report=report):

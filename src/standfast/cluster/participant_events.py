@@ -232,9 +232,10 @@ class DlmPhaseChanged(Struct, frozen=True, tag=True):
 
 
 class WatchdogArmed(Struct, frozen=True, tag=True, kw_only=True):
-    """This node's watcher enforces the self-fencing plans with these digests."""
+    """This node's watcher enforces the self-fencing plans with these digests. If it `is_disarmed`, it has none at all."""
 
     plans: tuple[str, ...]
+    is_disarmed: bool = False
 
 
 class NetworkConfirmed(Struct, frozen=True, tag=True):

@@ -23,6 +23,7 @@ from standfast.cluster.fencing.fence_work import reconcile_fencing
 from standfast.cluster.fencing.stuck_stops import adjust_released_step
 from standfast.cluster.impairment import can_store_epoch, may_restart_in_place
 from standfast.cluster.locks.facts import LockUseReported
+from standfast.cluster.maintenance.lease_suspension import may_join_unarmed
 from standfast.cluster.maintenance.survey_work import reconcile_survey
 from standfast.cluster.member_reports import reconcile_member_record
 from standfast.cluster.membership import may_still_run_services
@@ -305,8 +306,8 @@ def _reconcile_joining(
     if state.maintenance is None and (unknown := _stop_unprobed_services_batch(services)):
         return ReconcileResult(tasks=unknown, entries=requests)
     plan = find_plan(state.config, me.nodeid)
-    if plan is not None and plan.digest not in own_work.armed_plans:  # the node could not be fenced yet
-        return ReconcileResult(entries=requests)
+    if plan is not None and plan.digest not in own_work.armed_plans and not may_join_unarmed(state):
+        return ReconcileResult(entries=requests)  # the node could not be fenced yet
     return ReconcileResult(entries=(*requests, _build_inventory(me, own_work, pending)))
 
 

@@ -29,6 +29,11 @@ class Lease(Struct, frozen=True, kw_only=True):
     peers_ms: int = 0
     quorum_ms: int = 0
 
+    @property
+    def latest_ms(self) -> int:
+        """The later of the two."""
+        return max(self.peers_ms, self.quorum_ms)
+
 
 class Enforce(Struct, frozen=True, tag=True, kw_only=True):
     """The daemon's order to the watcher. Unless it `is_complete`, earlier plans remain in effect too.

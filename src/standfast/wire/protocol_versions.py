@@ -16,3 +16,4 @@ HEAD_START_SINCE = 8  # the second node of a fence race waits until a slow devic
 SAFE_DEFAULTS_SINCE = 8  # blocked stops are fenced, hangs are recovered, and second instances are stopped
 METHOD_DRILLS_SINCE = 8  # a drill tests a chosen fence method, and its result is stored
 ORDERLY_QUORUM_END_SINCE = 8  # all services stop before the departure that ends the quorum
+LEASE_SUSPENSION_SINCE = 8  # maintenance mode disarms the watchdog leases

@@ -400,6 +400,10 @@ class ReasonCode(Enum):
         " unfreeze {service}"
     )
     NODE_NOT_FENCED = "{node} has not been fenced yet"
+    DISARMED_NODE_ABSENT = (
+        "{node} is absent, and its watchdog is disarmed; start it, or power it off and run:"
+        " standfast fence confirm {node}"
+    )
     NODE_UNSETTLED = "{node} is joining or leaving"
     SERVICE_UNSETTLED = "{service} is {state}"
     HAS_LEFTOVERS = "{service} still has resources of an earlier configuration"

@@ -15,6 +15,7 @@ from standfast.cluster.fencing.fence_lease import (
 from standfast.cluster.participant_effects import ExitAfterRejection, Leave, TerminateNode
 from standfast.cluster.participant_events import WatchdogArmed
 from standfast.conf.fencing.self_fencing import find_plan
+from standfast.fencing.keepalive_rule import WatcherState
 from standfast.membership.view import DepartureReason
 from standfast.node.control.status_line import needs_watchdog
 
@@ -26,11 +27,17 @@ class Leases:
         self._world = world
 
     def arm_watchdog(self, machine: ExploredMachine) -> None:
-        """Arm the watchdog with the first lease, and tell a daemon that does not know yet."""
-        if not machine.daemon.own_work.armed_plans and (machine.is_armed or self._can_renew(machine)):
-            machine.is_armed = True
-            plan = find_plan(machine.daemon.session.config, machine.nodeid)
-            machine.waiting.append(WatchdogArmed(plans=(plan.digest,)))
+        """Arm the watchdog with the first lease, or disarm it as the daemon orders. Tell a daemon that does not know yet."""
+        node = machine.daemon
+        order = LeaseNegotiator().build_order(node, WatcherState(checked_ms=_NOW_MS))
+        if order.plans:
+            machine.is_armed = machine.is_armed or self._can_renew(machine)
+        elif order.is_complete:
+            machine.is_armed = False
+        plans = (find_plan(node.session.config, machine.nodeid).digest,) if machine.is_armed else ()
+        is_disarmed = not (machine.is_armed or order.plans)
+        if (plans, is_disarmed) != (node.own_work.armed_plans, node.own_work.is_disarmed):
+            machine.waiting.append(WatchdogArmed(plans=plans, is_disarmed=is_disarmed))
 
     def close_watchdog(
         self, machine: ExploredMachine, cause: Leave | TerminateNode | ExitAfterRejection

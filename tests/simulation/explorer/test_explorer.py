@@ -61,7 +61,7 @@ LONG_SEARCHES = [
     "qdevice mixed-no-device requires 4",
     "two quorum-no-device requires 5",
     *(f"two {workload}-no-device lone-node 4" for workload in ("mixed", "quorum")),
-    *(f"leases follower {theme} 4" for theme in ("fencing", "votes", "freezes")),
+    *(f"leases follower {theme} 4" for theme in ("fencing", "votes", "freezes", "maintenance")),
     "leases replicated fencing 3",
 ]
 REGRESSIONS = [
@@ -197,11 +197,12 @@ def test_absent_nodes_are_kept_off_only_while_the_status_says_so():
     assert list_starts("node-stop-remove 1", "node-stop-remove 2", "isolate 3") == starts
 
 
-def test_idle_node_without_a_lease_resets_only_in_maintenance_mode():
-    healthy = ExploredWorld("leases", "follower")
-    in_maintenance = take_step(healthy, "maintenance-on")[0]
-    assert take_step(healthy, "isolate 3")[0].machines[3].is_powered
-    assert not take_step(in_maintenance, "isolate 3")[0].machines[3].is_powered
+def test_leases_are_disarmed_only_in_maintenance_mode():
+    world, armed = ExploredWorld("leases", "follower"), []
+    for step in ("maintenance-on", "maintenance-off"):
+        world = take_step(world, step)[0]
+        armed.append([machine.is_armed for machine in world.machines.values()])
+    assert armed == [[False] * 3, [True] * 3]
 
 
 def test_lowered_expected_votes_do_not_let_an_isolated_primary_resume():

@@ -43,7 +43,8 @@ Variations:
   the full wait always applies.
 - With fence_disk, a read of the node's empty mailboxes takes the place of a lease, and a lease is only the fallback.
 - Where 2 or 5 may not hold, no wait counts as fencing: while the majority depends on nodes that left with
-  `--remove`, and for a node that is absent in maintenance mode (`explain_unsafe_wait`).
+  `--remove`, and in maintenance mode, for a node that is absent or may be disarmed (`explain_unsafe_wait`). The proof for
+  that is in maintenance/lease_suspension.py.
 
 See docs/dev/decisions/self-fencing.md for the lengths of leases.
 """
@@ -53,15 +54,19 @@ from msgspec.structs import replace
 
 from standfast.cluster.config.staging import find_config_request
 from standfast.cluster.entry import Entry
+from standfast.cluster.fencing.lease_quorum import overlaps_every_quorum
 from standfast.cluster.fencing.watchdog_proof import is_in_watchdog_drill
-from standfast.cluster.maintenance.local_mode import get_maintenance
+from standfast.cluster.maintenance.lease_suspension import get_lease_suspension, may_disarm, may_join_unarmed
+from standfast.cluster.maintenance.local_mode import are_leases_disarmed, get_maintenance
 from standfast.cluster.participant import Participant, compute_permission
+from standfast.cluster.participant_events import WatchdogArmed
 from standfast.cluster.replication.query_entries import LeaseGranted, LeaseRequested
 from standfast.cluster.state import ClusterState, ConfigRequest, MemberStatus
 from standfast.cluster.store.departure_marks import has_departure_mark
 from standfast.cluster.store.durable_store import FREEZE, select_kind
 from standfast.cluster.store.outdated_leases import list_nodes_with_outdated_leases
 from standfast.conf.fencing.self_fencing import (
+    SelfFencingPlan,
     compute_full_wait_s,
     explain_unsafe_lease,
     find_plan,
@@ -95,6 +100,7 @@ class LeaseNegotiator:
         self._view_id = -1  # of the last request
         self._is_in_flight = False
         self._retry_ms = RETRY_MS_MIN
+        self._disarmed_ms = -1  # the time of the last request before the last order to disarm
 
     def request_lease(self, node: Participant, now_ms: int) -> LeaseRequested | None:
         """Return a request to send, if one is due. Retries back off, so that an overloaded node can catch up."""
@@ -187,7 +193,10 @@ class LeaseNegotiator:
         if state is not None and state.staging is not None:
             request = find_config_request(state, state.staging.request)
             configs += [request.cluster] if isinstance(request, ConfigRequest) else []
-        plans = (find_plan(config, node.session.me.nodeid) for config in configs)
+        plans = [find_plan(config, node.session.me.nodeid) for config in configs]
+        if _is_excused_from_lease(node):
+            watcher = watcher or WatcherState()
+            return self._build_suspension_order(node, watcher, [plan for plan in plans if plan != plans[0]])
         is_settled = state is not None and state.distribution is None and not state.fence.victims
         if (
             state is not None
@@ -204,6 +213,27 @@ class LeaseNegotiator:
             lease=self._lease,
             is_in_drill=active is not None and is_in_watchdog_drill(active, me.nodeid, me.incarnation),
         )
+
+    def report_arming(self, watcher: WatcherState) -> WatchdogArmed:
+        """Return what the watcher is certain to enforce, given its last report.
+
+        That report may precede an order to disarm. It does not if it has a lease that was requested after the order.
+        """
+        is_current = watcher.lease.latest_ms > self._disarmed_ms
+        return WatchdogArmed(
+            plans=watcher.armed_plans if is_current else (),
+            is_disarmed=bool(watcher.checked_ms) and not watcher.plans,
+        )
+
+    def _build_suspension_order(
+        self, node: Participant, watcher: WatcherState, staged: list[SelfFencingPlan | None]
+    ) -> Enforce:
+        """Return the order that disarms the watcher, or leaves it as it is. A new plan is still tried while it is staged."""
+        state = _get_active_state(node)
+        is_complete = state is not None and bool(watcher.checked_ms) and may_disarm(state)
+        if is_complete:
+            self._disarmed_ms = max(self._disarmed_ms, watcher.lease.latest_ms, *self._grants)
+        return Enforce(plans=tuple(filter(None, staged)), is_complete=is_complete, lease=self._lease)
 
     def _find_last_request_ms(self, state: ClusterState, nodeid: NodeId) -> int | None:
         """Return when a victim's last request arrived, if it is being fenced and had armed its current plan."""
@@ -261,6 +291,8 @@ def explain_unsafe_wait(state: ClusterState, victim: NodeId) -> str:
     if state.maintenance is not None and (member is None or member.status is not MemberStatus.ONLINE):
         # Its watchdog is armed only once it has joined, and it may have rebooted since it was last seen.
         return f"{name} is absent in maintenance mode, so its watchdog may not be armed; {remedy}"
+    if get_lease_suspension(state) is not None:
+        return f"maintenance mode has disarmed the watchdog of {name}; {remedy}"
     if departed := _list_departed_voters(state, victim):
         names = " and ".join(map(state.name_of, departed))
         return (
@@ -281,11 +313,13 @@ def _list_departed_voters(state: ClusterState, victim: NodeId) -> list[NodeId]:
     return [] if plan is not None and plan.disks else departed
 
 
-def overlaps_every_quorum(state: ClusterState, nodes: set[NodeId]) -> bool:
-    """Return True if no partition can become quorate without one of these nodes, so that they can grant a lease."""
-    if state.ballot.table.arbiter:  # any single node may become quorate, even one that is off now
-        return all(node.nodeid in nodes for node in state.config.nodes)
-    return is_durable_majority(state.ballot, nodes)
+def _is_excused_from_lease(node: Participant) -> bool:
+    """Return True if maintenance mode has disarmed the leases, and this node needs none to come online either."""
+    state = node.session.state
+    if not are_leases_disarmed(node.session):
+        return False
+    member = None if state is None else state.member(node.session.me.nodeid)
+    return state is None or member is None or member.status is MemberStatus.ONLINE or may_join_unarmed(state)
 
 
 def _get_active_state(node: Participant) -> ClusterState | None:

@@ -2,6 +2,7 @@
 
 from standfast.cluster.entry import Observation
 from standfast.cluster.maintenance.freeze_requests import has_roles_or_fences
+from standfast.cluster.maintenance.lease_suspension import get_lease_suspension
 from standfast.cluster.maintenance.manual_starts import SEARCH_KEY_PREFIX, list_possible_manual_starts
 from standfast.cluster.maintenance.requests import find_node_survey, read_stored_maintenance
 from standfast.cluster.maintenance.survey import Survey
@@ -16,7 +17,7 @@ from standfast.conf.instances import get_configured_name, is_primary, make_copy_
 from standfast.ids import ServiceName
 from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.services.work.reconcile import Phase
-from standfast.wire.control.maintenance import Maintenance
+from standfast.wire.control.maintenance import LeaseSuspension, Maintenance
 
 _IDLE = (Phase.STOPPED, Phase.RUNNING, Phase.UNCLEAN, Phase.BROKEN)
 
@@ -26,11 +27,24 @@ def get_maintenance(session: Session) -> Maintenance | None:
     return read_stored_maintenance(session.store) if session.state is None else session.state.maintenance
 
 
-def may_keep_services(session: Session) -> bool:
-    """Return True if local services keep running without quorum. Watchdog fencing relies on their being stopped."""
-    return get_maintenance(session) is not None and not is_fenced_by_watchdog(
-        session.config, session.me.nodeid
-    )
+def are_leases_disarmed(session: Session) -> bool:
+    """Return True if maintenance mode has suspended the leases, and is not about to end."""
+    if session.state is not None:
+        return get_lease_suspension(session.state) is LeaseSuspension.DISARMED
+    maintenance = read_stored_maintenance(session.store)
+    return maintenance is not None and maintenance.leases is LeaseSuspension.DISARMED
+
+
+def may_keep_services(session: Session, *, is_disarmed: bool = False) -> bool:
+    """Return True if local services keep running without quorum.
+
+    Watchdog fencing relies on their being stopped, unless the mode has suspended the leases and the node `is_disarmed`.
+    """
+    if get_maintenance(session) is None:
+        return False
+    if is_disarmed and are_leases_disarmed(session):
+        return True
+    return not is_fenced_by_watchdog(session.config, session.me.nodeid)
 
 
 def can_detach(session: Session) -> bool:

@@ -13,6 +13,11 @@ from standfast.cluster.maintenance.freeze_requests import (
     iter_current_scopes,
 )
 from standfast.cluster.maintenance.freezing import finish_freeze_request
+from standfast.cluster.maintenance.lease_suspension import (
+    choose_lease_suspension,
+    find_disarmed_victim,
+    get_lease_suspension,
+)
 from standfast.cluster.maintenance.manual_starts import (
     find_due_search,
     is_searched_for_departure,
@@ -56,7 +61,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import ServiceRecord, ServiceState, is_guest
 from standfast.services.state.restart_needed import resolve_definitions
-from standfast.wire.control.maintenance import Maintenance, MaintenanceAction
+from standfast.wire.control.maintenance import LeaseSuspension, Maintenance, MaintenanceAction
 from standfast.wire.control.maintenance_exit import describe_exit_obstacle
 from standfast.wire.operations import Code
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
@@ -109,6 +114,8 @@ def find_due_survey(state: ClusterState) -> tuple[str, tuple[ServiceName, ...]]:
     place = f"{state.begun_view} {state.config.config_version}"
     if state.maintenance is not None:
         request = find_maintenance_request(state)
+        if get_lease_suspension(state) is LeaseSuspension.REARMING:
+            place += " armed"  # an earlier survey does not show that
         return "" if request is None else f"{request.id} {place}", ()
     request_id, probed = _find_surveying_request(state)
     if not probed:
@@ -226,11 +233,14 @@ def advance_maintenance(state: ClusterState, request_id: str) -> ClusterState:
             return _enter(state, request)
         # A live change must not end a period that an operator has asked for.
         purpose = request.purpose and state.maintenance.purpose
-        state = _set_maintenance(state, replace(state.maintenance, purpose=purpose))
+        leases = LeaseSuspension.DISARMED if get_lease_suspension(state) else state.maintenance.leases
+        state = _set_maintenance(state, replace(state.maintenance, purpose=purpose, leases=leases))
     elif request.action is MaintenanceAction.OFF and state.maintenance is not None:
         comparison = SurveyComparison(state)
         if text := _describe_off_obstacle(state, request, comparison):
             return finish_request(state, request.id, Code.FAIL, text=text)
+        if get_lease_suspension(state) is LeaseSuspension.DISARMED:
+            return _set_maintenance(state, replace(state.maintenance, leases=LeaseSuspension.REARMING))
         state = end_maintenance(state, comparison)
     return finish_request(state, request.id, Code.SUCCESS)
 
@@ -288,7 +298,8 @@ def _enter(state: ClusterState, request: MaintenanceRequest) -> ClusterState:
     if activity := _describe_activity(idle):
         return finish_request(state, request.id, Code.AGAIN, text=activity)
     requests = tuple(replace(request, is_entering=True) if r is request else r for r in idle.requests)
-    return _set_maintenance(replace(idle, requests=requests), Maintenance(state.wall_s, request.purpose))
+    maintenance = Maintenance(state.wall_s, request.purpose, choose_lease_suspension(state))
+    return _set_maintenance(replace(idle, requests=requests), maintenance)
 
 
 def _describe_activity(state: ClusterState) -> Reason:
@@ -318,6 +329,8 @@ def _describe_off_obstacle(
         return ReasonCode.HALTING()
     if request.plan not in ("", comparison.id):
         return ReasonCode.SURVEY_OUTDATED()
+    if (nodeid := find_disarmed_victim(state)) is not None:
+        return ReasonCode.DISARMED_NODE_ABSENT(node=state.name_of(nodeid))
     return describe_exit_obstacle(comparison.differences, force=request.force)
 
 

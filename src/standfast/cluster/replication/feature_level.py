@@ -16,7 +16,7 @@ from standfast.resources.config_features import list_config_features
 from standfast.services.instance_index import (
     index_endpoints,
 )
-from standfast.wire.protocol_versions import PROTOCOL_VERSION_MIN
+from standfast.wire.protocol_versions import LEASE_SUSPENSION_SINCE, PROTOCOL_VERSION_MIN
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 
@@ -30,7 +30,12 @@ class Requirement(Struct, frozen=True, order=True):
 def find_required_feature_level(state: ClusterState) -> Requirement:
     """Return the feature level that a running cluster requires of its members, also for its pending updates."""
     proposed = (r.cluster for r in state.requests if isinstance(r, ConfigRequest | HaltRequest))
-    return max(map(find_config_feature_level, (state.config, *proposed)))
+    required = max(map(find_config_feature_level, (state.config, *proposed)))
+    if state.maintenance is not None and state.maintenance.leases:
+        return max(
+            required, Requirement(LEASE_SUSPENSION_SINCE, "maintenance mode has disarmed the watchdogs")
+        )
+    return required
 
 
 def find_config_feature_level(config: Cluster) -> Requirement:

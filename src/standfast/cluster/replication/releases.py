@@ -23,6 +23,7 @@ from standfast.wire.reasons import Reason
 
 FIELDS_SINCE: dict[str, int] = {
     **{f"Service.{attribute.field}": attribute.since for attribute in LATER_ATTRIBUTES},
+    "Maintenance.leases": 8,
     "Objection.is_sole_copy": 8,
     "Cut.method": 8,
     "FenceDaemon.forbids_power_probe": 8,
@@ -35,6 +36,7 @@ FIELDS_SINCE: dict[str, int] = {
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 
 KINDS_SINCE: dict[str, int] = {
+    "LeaseSuspension": 8,
     "restart-primary": 8,
     "DrillResult": 8,
 }

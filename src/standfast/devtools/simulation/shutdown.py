@@ -32,7 +32,8 @@ def _shut_down(world: World, machine: Machine) -> None:
 
     if daemon is not None and can_leave_gracefully(daemon.participant):
         world.send_operator_request(machine, world.operators.leave_request(machine))
-    elif daemon is not None:
+    elif daemon is not None:  # this does not model that an armed node keeps its lease in maintenance mode
+        world.chronicle.append(steps.ConditionsChanged(world.time.now_ms, (machine.nodeid,)))
         daemon.is_ending = True
         daemon.services.stop_all(partial(_exit_alone, world, machine, daemon))
     power_off_after_exit()

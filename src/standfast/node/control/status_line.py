@@ -4,6 +4,7 @@ Pure.
 """
 
 from standfast.cluster.fencing.offline_nodes import list_pending_victims
+from standfast.cluster.maintenance.lease_suspension import may_join_unarmed
 from standfast.cluster.maintenance.local_mode import list_unstopped_frozen, may_keep_services
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.planned_departures import list_nodes_needing_votes
@@ -22,7 +23,7 @@ def format_status_line(node: Participant) -> str:
     session = node.session
     here = count_locally_active(node.own_work.services)
     stopping = f"; stopping {_format_service_count(here)}" if here else ""
-    if may_keep_services(session):
+    if may_keep_services(session, is_disarmed=not node.own_work.armed_plans):
         stopping = "; maintenance mode"
     if session.evicted:
         return f"evicted from the cluster: {session.evicted}{stopping}"
@@ -96,7 +97,8 @@ def may_have_running_services(node: Participant, found_at_start: bool) -> bool:
 
 def needs_watchdog(node: Participant, found_at_start: bool) -> bool:
     """Whether local services require a reset if this node stays outside a quorate cluster or loses its daemon."""
-    if may_keep_services(node.session):
+    # A new daemon does not know yet whether the watchdog is armed, and must not release one that is.
+    if may_keep_services(node.session, is_disarmed=node.own_work.is_disarmed):
         return False
     if node.own_work.has_unmanaged_services or may_have_running_services(node, found_at_start):
         return True
@@ -111,7 +113,7 @@ def _describe_membership(state: ClusterState, node: Participant, here: int) -> s
         fencing = "; maintenance mode"
     if member is None or member.status is not MemberStatus.ONLINE:
         plan = find_plan(state.config, node.session.me.nodeid)
-        if plan is not None and plan.digest not in node.own_work.armed_plans:
+        if plan is not None and plan.digest not in node.own_work.armed_plans and not may_join_unarmed(state):
             return f"waiting for a fence disk or a lease{fencing}"
         return f"probing local services{fencing}"
     if node.leave_by_ms is not None and (stopping := list_nodes_needing_votes(state)):

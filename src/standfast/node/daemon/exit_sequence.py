@@ -7,7 +7,7 @@ from typing import assert_never
 
 from standfast.cluster.explanation.takeover_forecast import list_retained_services
 from standfast.cluster.fencing.fence_lease import must_stay_armed
-from standfast.cluster.maintenance.local_mode import can_detach
+from standfast.cluster.maintenance.local_mode import can_detach, get_maintenance
 from standfast.cluster.participant import compute_permission
 from standfast.engine.contract import Engine
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
@@ -209,7 +209,15 @@ class ExitSequence:
 
         If `hurry` interrupts the stop, the result is empty and the state of the services is unknown.
         """
-        self._dispatcher.close()
+        dispatcher, node = self._dispatcher, self._dispatcher.participant
+        if is_exiting and node.own_work.armed_plans and get_maintenance(node.session) is not None:
+            # The cluster takes no leave request in this mode, but the node needs its lease until the stops have ended.
+            dispatcher.restrict_to_membership()
+            self._watchdog_keeper.follow_membership(
+                lambda: not dispatcher.is_closed and compute_permission(dispatcher.participant).may_act
+            )
+        else:
+            dispatcher.close()
         self._call_handler.requests.close()
         self._attempts.cancel_all()
         self._history.add("services.emergency-stop", self._nodename, "")
@@ -219,6 +227,7 @@ class ExitSequence:
         hurry = self._tasks.create_task(self._wait_aborted.wait())
         self._watchdog_keeper.notifier.send_status("stopping all services")
         await asyncio.wait((stopping, hurry), return_when=asyncio.FIRST_COMPLETED)
+        dispatcher.close()
         left = stopping.result() if stopping.done() else ()
         if stopping.done():
             await self._locks.wait_for_holders()

@@ -9,8 +9,16 @@ from collections.abc import Callable
 from standfast.cluster import participant as core
 from standfast.cluster.invariants import check_invariants
 from standfast.cluster.participant import Participant
-from standfast.cluster.participant_effects import Effect
-from standfast.cluster.participant_events import Event, StallEnded, TimePassed
+from standfast.cluster.participant_effects import Effect, Send
+from standfast.cluster.participant_events import (
+    EntryDelivered,
+    Event,
+    QuorumReported,
+    StallEnded,
+    TimePassed,
+    ViewChanged,
+    WatchdogArmed,
+)
 from standfast.cluster.replication.releases import get_record_name
 from standfast.node.event_loop_yielding import TimeSlice
 from standfast.node.files.recorder import ProcessedEvent, Record
@@ -19,6 +27,8 @@ from standfast.services.defects import IN_CORE, DefectBoundary
 
 StepListener = Callable[[Participant, Event, Participant], None]
 """Called after each step with the previous state, the event and the new state."""
+
+_MembershipEvent = EntryDelivered | ViewChanged | QuorumReported | StallEnded | TimePassed | WatchdogArmed
 
 logger = logging.getLogger(__name__)
 
@@ -57,6 +67,7 @@ class EventDispatcher:
         self._events: deque[Event] = deque()
         self._is_stepping = False
         self.is_closed = False
+        self._is_member_only = False
         self._time_slice = TimeSlice()
         self._is_resume_scheduled = False  # processing resumes in the next iteration of the event loop
         self._is_urgent = False  # drain the queue without yielding
@@ -69,7 +80,7 @@ class EventDispatcher:
 
     def dispatch(self, event: Event) -> None:
         """Queue an event and process the queue in order. A stall event drains the queue without yielding."""
-        if self.is_closed:
+        if self.is_closed or (self._is_member_only and not isinstance(event, _MembershipEvent)):
             return
         self._detect_stall()
         self._events.append(event)
@@ -85,6 +96,12 @@ class EventDispatcher:
         """Wait until all queued events have been processed."""
         while self._events and not self._is_stepping:
             await asyncio.sleep(0)
+
+    def restrict_to_membership(self) -> None:
+        """Keep following the log and sending to it, but begin no task. Agents may stop resources, but not start any."""
+        self._is_member_only = True
+        self._gate.set_start_permission_check(lambda _: False)
+        self._gate.open()
 
     def close(self) -> None:
         """Stop processing events. Agents may still stop resources, but may not start any."""
@@ -129,7 +146,11 @@ class EventDispatcher:
         if logger.isEnabledFor(logging.DEBUG):
             done = ",".join(get_record_name(type(effect)) for effect in effects)
             logger.debug("core.step", extra={"event": get_record_name(type(event)), "effects": done})
-        if self.participant.held:
+        if self._is_member_only:
+            effects = tuple(effect for effect in effects if isinstance(effect, Send))
+            if self.participant.ended:  # its state no longer follows the log
+                self.close()
+        elif self.participant.held:
             self._gate.close()
         else:
             self._gate.open()

@@ -71,6 +71,7 @@ class WatchdogKeeper:
         self._boot_id = boot_id
         self._may_run = may_run
         self._machine: StateMachineCallbacks | None = None
+        self._is_member_at_exit: Callable[[], bool] = lambda: False
         self._is_leaving = False
         self._can_pet = True
         self._is_lost = False
@@ -140,6 +141,10 @@ class WatchdogKeeper:
         self._detach_state_machine()
         self.begin_stop_timeout_extension()
 
+    def follow_membership(self, is_active_member: Callable[[], bool]) -> None:
+        """Begin no grace period during the exit for as long as the node remains an active member."""
+        self._is_member_at_exit = is_active_member
+
     def record_stop_result(self, *, everything: bool) -> None:
         """Record whether all services were stopped."""
         self._may_run = not everything
@@ -182,7 +187,7 @@ class WatchdogKeeper:
             return LivenessSample(
                 now_ms=read_boottime_ms(),
                 steps=self._liveness.steps,
-                is_active_member=False,
+                is_active_member=self._is_member_at_exit(),
                 may_run=self._may_run,
                 stepping=False,
             )

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from msgspec import Struct
 
 from standfast.errors import StandfastError
-from standfast.linux.waiting import repeat_until
+from standfast.linux.waiting import poll, repeat_until
 from standfast.operations.daemon_client import describe_unexpected_response, extract_status
 from standfast.operations.operation import Context
 from standfast.text import replace_unprintable
@@ -24,22 +24,33 @@ STATUS_S_MAX = 30.0
 BUSY_S_MAX = 60.0  # how long to wait for operations in progress
 PROBE_S_MAX = 900.0
 RETRY_S = 1.0
+DISARM_S_MAX = 10.0
 
 
 class EnterMaintenance(Struct, frozen=True):
     """Turn maintenance mode on."""
 
     def plan(self, context: Context) -> bool:
-        """Return True if the mode is off. Warn if the nodes reset themselves, which the mode does not prevent."""
-        status = fetch_status(context)
-        if caveat := find_watchdog_caveat(status.storage):
-            context.reporter.warn(caveat.text)
-        return status.maintenance is None
+        """Return True if the mode is off."""
+        return fetch_status(context).maintenance is None
 
     def execute(self, context: Context, plan: bool) -> bool:
         """Turn the mode on, or take it over from an unfinished change. Return True if it was off."""
         enter_maintenance(context)
+        _await_disarmed_watchdogs(context)
         return plan
+
+
+def _await_disarmed_watchdogs(context: Context) -> None:
+    """Wait until the nodes have disarmed their leases, and warn if a watchdog stays armed."""
+    caveat = None
+    for _ in poll(DISARM_S_MAX, RETRY_S):
+        status = fetch_status(context)
+        caveat = find_watchdog_caveat(status.storage)
+        if caveat is None or status.maintenance is None or not status.maintenance.leases:
+            break
+    if caveat is not None:
+        context.reporter.warn(caveat.text)
 
 
 class LeaveMaintenance(Struct, frozen=True, kw_only=True):

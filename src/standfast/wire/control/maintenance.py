@@ -3,10 +3,10 @@
 from collections.abc import Iterable
 from enum import StrEnum
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from standfast.wire.health import WarningFields
-from standfast.wire.storage import NodeStorage, StorageKind
+from standfast.wire.storage import Condition, NodeStorage, StorageKind
 
 NOT_FENCED = "it is not fenced during maintenance"  # in an earlier release, identifies an absent node
 MAINTENANCE_NOTE = (
@@ -15,11 +15,19 @@ MAINTENANCE_NOTE = (
 )
 
 
+class LeaseSuspension(StrEnum):
+    """The state of the watchdog leases in maintenance mode."""
+
+    DISARMED = "disarmed"
+    REARMING = "rearming"  # the mode is about to end, or an attempt to end it has failed
+
+
 class Maintenance(Struct, frozen=True):
     """A period of maintenance. `purpose` names the live change that began it, or is "" if an operator did."""
 
     since_s: int = 0  # Unix time
     purpose: str = ""
+    leases: LeaseSuspension | UnsetType = UNSET  # unset if there are none, or if they stay armed
 
 
 class MaintenanceAction(StrEnum):
@@ -90,8 +98,8 @@ def describe_omitted_node(name: str) -> str:
 
 
 def find_watchdog_caveat(storage: Iterable[NodeStorage]) -> WarningFields | None:
-    """Return what maintenance mode cannot promise if the storage reports show that the nodes fence themselves."""
-    kinds = {item.kind for report in storage for item in report.items}
+    """Return what maintenance mode cannot promise if the storage reports show an armed watchdog."""
+    kinds = {item.kind for report in storage for item in report.items if item.condition != Condition.INACTIVE}
     if StorageKind.WATCHDOG not in kinds:
         return None
     problem = "a node that loses quorum still stops its services, and its watchdog can reset it"

@@ -163,7 +163,9 @@ class SimulatedSelfFencing:
         plan, node = find_plan(cluster, machine.nodeid), daemon.participant
         if machine.daemon is not daemon or node.session.state is None or node.session.state.staging is None:
             return
-        if plan is None or plan.digest in node.own_work.armed_plans:
+        watcher = self._watchers.get(machine.nodeid)
+        is_armed = plan is not None and watcher is not None and plan.digest in watcher.state.armed_plans
+        if is_armed or plan not in self._leases[daemon.incarnation].build_order(node).plans:
             stage()
         else:
             self._time.call_in(CHECK_MS, partial(self.stage_when_armed, machine, daemon, cluster, stage))
@@ -258,10 +260,11 @@ class SimulatedSelfFencing:
         node, leases, local_ms = daemon.participant, self._leases[daemon.incarnation], state.checked_ms
         if rule.needs_lease(state, local_ms) and (request := leases.request_lease(node, local_ms)):
             daemon.port.send(encode(request))
+        report = leases.report_arming(state)
         if self._loss_percent and self._is_link_at_fault(machine, node.session.config, state):
             self._withdraw(machine, daemon)
-        elif state.armed_plans != node.own_work.armed_plans:
-            self._world.deliver_event(machine, daemon.incarnation, WatchdogArmed(plans=state.armed_plans))
+        elif report != WatchdogArmed(plans=node.own_work.armed_plans, is_disarmed=node.own_work.is_disarmed):
+            self._world.deliver_event(machine, daemon.incarnation, report)
         elif rule.is_reset_imminent(state) and can_avoid_reset(
             node, is_busy=needs_watchdog(node, node.session.me.inherits)
         ):

@@ -1,5 +1,6 @@
 """Scenarios for fence_disk and watchdog leases: disk faults, mixed with node and network faults that outlast a fencing."""
 
+from collections.abc import Iterator
 from random import Random
 
 from standfast.devtools.simulation.faults import fault as faults
@@ -24,6 +25,8 @@ def draw_self_fencing_scenario(seed: int) -> Scenario:
             draw = _draw_disk_fault if has_only_disk_faults or rng.random() < 0.4 else _draw_node_fault
             schedule.append(Scheduled(at_ms, draw(rng, node, ids)))
         at_ms += rng.choice((0, 10_000, 30_000))
+    if seed % 5 == 1 and not has_only_disk_faults:
+        schedule = sorted([*schedule, *_draw_maintenance(rng, ids, schedule)], key=lambda step: step.at_ms)
     return Scenario(
         seed=seed,
         nodes=len(ids),
@@ -50,6 +53,9 @@ def _draw_ordinary_event(seed: int, rng: Random) -> Scenario:
         delays_ms = tuple(rng.choice((0, rng.randrange(100), rng.randrange(10_000))) for _ in ids)
         fault = faults.ShutDown(delays_ms, tuple(rng.sample(ids, rng.randint(1, len(ids)))), stop_ms, ms)
     at_ms = rng.randint(28_000, 31_000)
+    schedule = [Scheduled(at_ms, fault)]
+    if rng.random() < 0.3:
+        schedule.insert(0, Scheduled(at_ms - 3_000, faults.Maintain(rng.choice(ids), is_on=True)))
     return Scenario(
         seed=seed,
         nodes=len(ids),
@@ -57,9 +63,18 @@ def _draw_ordinary_event(seed: int, rng: Random) -> Scenario:
         post_join_delay_s=30,
         scene=SINGLE_EVENT,
         fence_disks=(),
-        schedule=(Scheduled(at_ms, fault),),
+        schedule=tuple(schedule),
         faults_end_ms=at_ms + ms + 40_000,
     )
+
+
+def _draw_maintenance(rng: Random, ids: list[NodeId], schedule: list[Scheduled]) -> Iterator[Scheduled]:
+    """Yield requests that enter maintenance mode, and that end it just before a node is cut off."""
+    yield Scheduled(26_000, faults.Maintain(rng.choice(ids), is_on=True))
+    for number, step in enumerate(rng.sample(schedule, min(4, len(schedule)))):
+        yield Scheduled(step.at_ms, faults.Maintain(rng.choice(ids), is_on=number % 2 == 1))
+        if number % 2 == 0:
+            yield Scheduled(step.at_ms + rng.randrange(1_500), faults.Cut((rng.choice(ids),), 70_000))
 
 
 def _draw_disks(rng: Random, ids: list[NodeId]) -> tuple[int, ...]:

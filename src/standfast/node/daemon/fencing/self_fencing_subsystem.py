@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from standfast.cluster.fencing.fence_lease import LeaseNegotiator, can_avoid_reset
+from standfast.cluster.maintenance.local_mode import get_maintenance
 from standfast.cluster.participant import Participant
 from standfast.cluster.participant_events import EntryDelivered, Event, WatchdogArmed
 from standfast.conf.fencing.fence_effects import needs_sbd_daemon
@@ -101,7 +102,7 @@ class SelfFencingSubsystem:
             return obstacle
         proven = {disk.path for disk in plan.disks if self._plan is not None and disk in self._plan.disks}
         deadline_ms = read_boottime_ms() + ARM_MS_MAX
-        while plan in self._leases.build_order(self._runtime.get_participant()).plans:
+        while plan in self._leases.build_order(self._runtime.get_participant(), self._state).plans:
             if self._client is None:
                 return "the process standfast-watch has exited; see the daemon's log, and repeat the command"
             is_late = read_boottime_ms() > deadline_ms
@@ -128,7 +129,10 @@ class SelfFencingSubsystem:
         """Yield the state of the watchdog and the fence disks, also while a plan stays armed after its removal."""
         armed = (known.plan for known in self._state.plans if known.armed_ms)
         if (plan := self._plan or next(armed, None)) is not None:
-            yield from self._list_items(plan, is_starting=read_boottime_ms() < self._started_ms + ARM_MS_MAX)
+            maintenance = get_maintenance(self._runtime.get_participant().session)
+            is_suspended = maintenance is not None and bool(maintenance.leases)
+            is_starting = read_boottime_ms() < self._started_ms + ARM_MS_MAX
+            yield from self._list_items(plan, is_starting=is_starting or is_suspended)
 
     def _compute_lease_age_ms(self) -> int:
         """Return for how long the watcher has had no new proof. That is 0 if it needs none."""
@@ -221,6 +225,7 @@ class SelfFencingSubsystem:
             ):
                 # A lease from before its start could arm a watcher after this daemon has died.
                 client.send(order if self._state.checked_ms else replace(order, lease=Lease()))
+                self._report_arming()
                 await asyncio.sleep(CHECK_S)
         finally:
             loop.remove_reader(client.socket)
@@ -233,6 +238,7 @@ class SelfFencingSubsystem:
         """Return True if the watchdog was opened for a fence device on which no node can rely any more."""
         return is_watchdog_orphaned(self._socket) or (
             self._keeper.prepare_device is not None
+            and self._plan is None
             and order.is_complete
             and not (order.plans or self._state.plans)
             and self._state.checked_ms > self._keep_until_ms
@@ -246,8 +252,7 @@ class SelfFencingSubsystem:
         if needs_lease(state, now_ms) and (request := self._leases.request_lease(node, now_ms)):
             self._runtime.send(request)
         self._link_guard.check_lease()
-        if state.armed_plans != node.own_work.armed_plans:
-            self._runtime.dispatcher.dispatch(WatchdogArmed(plans=state.armed_plans))
+        self._report_arming()
         if not may_send_keepalive(state, state.checked_ms):
             if self._can_avoid_reset(node):
                 if is_reset_imminent(state):
@@ -261,6 +266,11 @@ class SelfFencingSubsystem:
                 self._runtime.record_event("watchdog.expiring", text)
         elif self._plan is not None and (mismatch := describe_timeout_mismatch(state, self._plan)):
             self._runtime.request_exit(Refused(f"watchdog {client.name}: {mismatch.text}"))
+
+    def _report_arming(self) -> None:
+        report, own_work = self._leases.report_arming(self._state), self._runtime.get_participant().own_work
+        if report != WatchdogArmed(plans=own_work.armed_plans, is_disarmed=own_work.is_disarmed):
+            self._runtime.dispatcher.dispatch(report)
 
     def _can_avoid_reset(self, node: Participant) -> bool:
         """Return True if a daemon restart, which discards the cluster state, is as good as a reset."""
