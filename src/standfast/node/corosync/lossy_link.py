@@ -8,6 +8,7 @@ The rule is in fencing/link_loss.py.
 
 import errno
 import socket
+import struct
 from collections import deque
 from collections.abc import Callable, Generator, Mapping
 from contextlib import ExitStack, closing
@@ -32,6 +33,7 @@ INTERVAL_S = 0.01  # between two probes of one peer
 ANSWER_INTERVALS = 25  # the time for an answer; the kernel repeats a handshake only after 1 s
 RETRY_S = 2.0
 REMEDY = "check its cable, switch port and network load; see: ip -s link"
+_RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 _IN_PROGRESS = (errno.EINPROGRESS, errno.EALREADY)
 _RESULTS = {0: ProbeResult.ACCEPTED, errno.ECONNREFUSED: ProbeResult.REFUSED}
 
@@ -88,12 +90,18 @@ def probe_endpoints(endpoints: Mapping[NodeId, Endpoint]) -> Generator[dict[Node
 
 
 class _Handshake:
-    """One attempt to connect. It is closed as soon as it is answered, because a daemon serves only a few clients."""
+    """One attempt to connect, which is aborted before its last packet, so that only the peer's kernel sees it.
+
+    Completed connections would fill the queue of a busy server, whose kernel would then drop handshakes as a lossy link
+    does. Source: tcp(7), TCP_QUICKACK; socket(7), SO_LINGER.
+    """
 
     def __init__(self, endpoint: Endpoint, opened: ExitStack) -> None:
         family = socket.AF_INET6 if ip_address(endpoint[0]).version == 6 else socket.AF_INET
         self._endpoint = endpoint
         self._socket = opened.enter_context(socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK))
+        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 0)
+        self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
         self._result: ProbeResult | None = None
         self.poll()
 

@@ -2,6 +2,7 @@
 
 import socket
 from contextlib import closing
+from itertools import islice
 
 from standfast.fencing.link_loss import ProbeResult
 from standfast.node.corosync.lossy_link import probe_endpoints
@@ -18,3 +19,11 @@ def test_probe_tells_a_daemon_from_a_closed_port_and_from_silence() -> None:
         endpoints = {1: serving.getsockname(), 2: closed.getsockname(), 3: full.getsockname()}
         with closing(probe_endpoints(endpoints)) as rounds:
             assert next(rounds) == {1: ProbeResult.ACCEPTED, 2: ProbeResult.REFUSED, 3: ProbeResult.LOST}
+
+
+def test_server_that_accepts_nothing_answers_every_probe() -> None:
+    with (
+        socket.create_server(("127.0.0.1", 0), backlog=20) as busy,
+        closing(probe_endpoints({1: busy.getsockname()})) as rounds,
+    ):
+        assert {results[1] for results in islice(rounds, 40)} == {ProbeResult.ACCEPTED}
