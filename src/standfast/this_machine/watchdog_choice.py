@@ -14,6 +14,8 @@ from standfast.linux.files import read_file
 from standfast.linux.watchdog import (
     DEFAULT_DEVICE,
     NONE,
+    OPTION_ALARM_ONLY,
+    OPTION_MAGIC_CLOSE,
     SIMULATED_VARIABLE,
     SOFTDOG_IDENTITY,
     WATCHDOG_VARIABLE,
@@ -27,6 +29,7 @@ from standfast.wire.watchdog_facts import NEEDS_HARDWARE, SOFTDOG, USE_FENCE_DEV
 _HOST_PID_NAMESPACE = "pid:[4026531836]"  # the kernel's PROC_PID_INIT_INO
 _CLASS = "sys/class/watchdog"
 _CHIPSET_DRIVER = "iTCO_wdt"
+_AMT_DRIVER = "iamt_wdt"
 
 
 def inspect_watchdog(environ: Mapping[str, str], root: Path = Path("/")) -> WatchdogFacts:
@@ -42,8 +45,11 @@ def inspect_watchdog(environ: Mapping[str, str], root: Path = Path("/")) -> Watc
         return WatchdogFacts(
             problem=f"it is a container or a lab machine, and has no watchdog; {USE_FENCE_DEVICE}"
         )
-    present = sorted(f"/dev/{path.name}" for path in root.glob("dev/watchdog*"))
-    device = min(present, key=lambda name: _rank_device(name, root), default=str(DEFAULT_DEVICE))
+    found = sorted(f"/dev/{path.name}" for path in root.glob("dev/watchdog*"))
+    present = [name for name in found if _can_reset(name, root)]
+    # A module that is loaded now gets the next number, and /dev/watchdog only if it is the first.
+    unused = f"{DEFAULT_DEVICE}{len(found) - 1}" if found else str(DEFAULT_DEVICE)
+    device = min(present, key=lambda name: _rank_device(name, root), default=unused)
     driver = read_driver(device, root) if present else find_setting(MODULE_VARIABLE, environ) or SOFTDOG
     modules, problem = root / "lib/modules" / os.uname().release, ""
     if driver == SOFTDOG and (defect := describe_softdog_defect(root)):
@@ -72,6 +78,18 @@ def read_driver(device: str, root: Path = Path("/")) -> str:
     if identity := _read_attribute(device, "identity", root):
         return SOFTDOG if identity == SOFTDOG_IDENTITY else identity
     return SOFTDOG if (root / "sys/module/softdog").exists() else HARDWARE_DRIVER
+
+
+def _can_reset(device: str, root: Path) -> bool:
+    """Return False for a device that only raises an alarm, as Intel AMT's does, or that stops when it is closed.
+
+    Older kernels do not show the options. Source: the kernel's drivers/watchdog/mei_wdt.c.
+    """
+    try:
+        options = int(_read_attribute(device, "options", root), 16)
+    except ValueError:
+        return _read_attribute(device, "identity", root) != _AMT_DRIVER
+    return bool(options & OPTION_MAGIC_CLOSE) and not options & OPTION_ALARM_ONLY
 
 
 def _rank_device(device: str, root: Path) -> int:

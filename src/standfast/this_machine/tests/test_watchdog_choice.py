@@ -19,6 +19,7 @@ SOFTDOG = {
 HARDWARE = {"dev/watchdog1": "", "sys/class/watchdog/watchdog1/identity": "iTCO_wdt\n"}
 CHIPSET = {"dev/watchdog": "", f"{FIRST}/identity": "iTCO_wdt\n"}
 ADDED = {"dev/watchdog1": "", "sys/class/watchdog/watchdog1/identity": "i6300ESB timer\n"}
+AMT = {"dev/watchdog": "", "dev/watchdog0": "", f"{FIRST}/identity": "iamt_wdt\n"}
 GUEST = {"proc/cpuinfo": "flags\t\t: fpu sse2 hypervisor lahf_lm\n"}
 LOADED = "6,1,2,-;softdog: initialized. soft_noboot={} soft_margin=60 sec soft_panic=0 (nowayout=0)\n"
 
@@ -41,6 +42,11 @@ def make_root(root: Path, files: dict[str, str], namespace: str = HOST) -> Path:
         (SOFTDOG | HARDWARE | GUEST, "/dev/watchdog1", "iTCO_wdt"),
         (CHIPSET | ADDED, "/dev/watchdog", "iTCO_wdt"),
         (CHIPSET | ADDED | GUEST, "/dev/watchdog1", "i6300ESB timer"),
+        (AMT | HARDWARE, "/dev/watchdog1", "iTCO_wdt"),
+        (AMT | HARDWARE | {f"{FIRST}/options": "0x480\n"}, "/dev/watchdog1", "iTCO_wdt"),
+        (AMT | MODULE, "/dev/watchdog1", "softdog"),
+        (CHIPSET | ADDED | {f"{FIRST}/options": "0x8180\n"}, "/dev/watchdog", "iTCO_wdt"),
+        (CHIPSET | ADDED | {f"{FIRST}/options": "0x8080\n"}, "/dev/watchdog1", "i6300ESB timer"),
     ],
 )
 def test_most_dependable_watchdog_is_chosen(
