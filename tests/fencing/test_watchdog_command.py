@@ -98,6 +98,25 @@ def test_hung_node_is_reset_before_the_failover_and_arms_its_watchdog_again(clus
     assert len(cluster.list_resets()) == 2
 
 
+@pytest.mark.long
+def test_later_changes_respect_the_watchdog(cluster: Cluster) -> None:
+    cluster.run(ENABLE)
+    cluster.run("standfast config set token= stall_tolerance=30s --yes", "vapp1")
+    assert 'watchdog_timeout="31"' in cluster.run("standfast config show")
+
+    become_guest = (
+        'mkdir -p "${STANDFAST_PREFIX:?}/proc"; echo hypervisor >"${STANDFAST_PREFIX:?}/proc/cpuinfo"'
+    )
+    assert cluster.lab.node("vapp3").run(("sh", "-c", become_guest)).returncode == 0
+    add_disk = (
+        "standfast service create d autostart=0 --resource bind-mount source=/srv/a mountpoint=/srv/b --yes"
+    )
+    refusal = cluster.lab.node("vapp1").run(add_disk.split())
+    assert (refusal.returncode, "vapp3: it is a virtual machine" in refusal.stderr) == (1, True), refusal
+    cluster.run(f"{ENABLE} --force")
+    cluster.run(add_disk)
+
+
 def test_drill_that_would_cost_the_quorum_is_refused(cluster: Cluster) -> None:
     cluster.run(ENABLE)
     cluster.lab.operate_daemon("vapp2", DaemonAction.STOP)

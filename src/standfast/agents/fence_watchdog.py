@@ -36,6 +36,9 @@ _LEASE_MARGIN = fence_agent.FenceOption(
 _DRIVER = fence_agent.FenceOption(
     "driver", "d", 'With lease, let each node choose its watchdog: "hardware", or "any" to allow softdog'
 )
+_ACCEPT_RISK = fence_agent.FenceOption(
+    "accept_risk", "r", "Allow softdog and virtual machines despite shared disks or guests", content="boolean"
+)
 
 AGENT = fence_agent.FenceAgentMetadata(
     name="fence_watchdog",
@@ -43,7 +46,7 @@ AGENT = fence_agent.FenceAgentMetadata(
     longdesc="fence_watchdog waits until a node that the cluster has lost has stopped its services or was reset by its own "
     "watchdog. Without lease, it refuses unless the node's daemon had an armed watchdog, and in clusters where a "
     "lost node may have quorum of its own.",
-    options=(_OFF, NODE, WAIT, _LEASE, WATCHDOG_TIMEOUT, _LEASE_MARGIN, _DRIVER),
+    options=(_OFF, NODE, WAIT, _LEASE, WATCHDOG_TIMEOUT, _LEASE_MARGIN, _DRIVER, _ACCEPT_RISK),
     actions=("off", "monitor", "list", "metadata", "validate-all"),
 )
 

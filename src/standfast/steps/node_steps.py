@@ -26,6 +26,7 @@ from standfast.steps import (
 )
 from standfast.steps.postgresql import steps as postgresql_steps
 from standfast.this_machine.node_settings import find_name_override
+from standfast.this_machine.virtual_machine import is_virtual_machine
 from standfast.this_machine.watchdog_choice import inspect_watchdog
 from standfast.wire.control.config import StopCluster
 from standfast.wire.control.protocol import Acknowledged, Failure
@@ -78,7 +79,8 @@ def _run_step(step: NodeStep, paths: NodePaths, environ: Mapping[str, str]) -> S
     match step:
         case node_steps.Inspect():
             facts = node_checks.inspect_node(paths, step, name_override)
-            return StepResult(facts=replace(facts, watchdog=inspect_watchdog(environ)))
+            watchdog = replace(inspect_watchdog(environ), is_virtual_machine=is_virtual_machine(environ))
+            return StepResult(facts=replace(facts, watchdog=watchdog))
         case node_steps.ProbeLinks() | node_steps.ProbePort():
             return port_probes.run_step(step)
         case node_steps.ExportFiles():

@@ -19,7 +19,10 @@ Command("standfast fence watchdog")
 @Command(
     "standfast fence watchdog enable",
     WITNESS,
-    Option("--force", "Accept softdog although the cluster may have shared disks"),
+    Option(
+        "--force",
+        "Accept softdog and virtual machines for shared disks or guests, also for those that are added later",
+    ),
     *OPERATION_OPTIONS,
     description="Each node arms its hardware watchdog, or else softdog, now and at every start. Services keep running. "
     "If a node has no usable watchdog, nothing is changed. After an interruption, repeat the command on the same node.",
@@ -29,7 +32,7 @@ def _enable_watchdog(args: Invocation, *_: object) -> int:
         if args.witness:
             run.finish_interrupted_change()
         return run.perform(
-            EnableWatchdog(ssh=run.transport, witness=args.witness or "", accepts_softdog=bool(args.force))
+            EnableWatchdog(ssh=run.transport, witness=args.witness or "", accepts_risk=bool(args.force))
         )
 
     return run_command(args, enable)

@@ -13,6 +13,7 @@ from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.checksums import compute_checksum
+from standfast.conf.agent_traits import Trait, has_trait
 from standfast.conf.checks.findings import Finding, error, warning
 from standfast.conf.corosync.timers import compute_detection_delay, compute_withdrawal_ms, forbid_tuning
 from standfast.conf.fencing.fence_agent_quirks import WATCHDOG
@@ -33,6 +34,7 @@ WAIT_S_MAX = 540  # below the limit for one run of a fence agent
 LEASE_MARGIN_S_MIN, LEASE_MARGIN_S_MAX = 2, 10  # releases without `lease_margin` assume the maximum
 DERIVED_MARGIN = "auto"  # the `lease_margin` with which a lease outlasts the slowest recovery
 ANY_DRIVER, HARDWARE_DRIVER = "any", "hardware"  # the values of `driver`
+ACCEPT_RISK = "accept_risk"  # the setting that allows softdog and virtual machines despite disks or guests
 _DAEMON_RESTART_MS = 10_000
 _WITNESS_TIMEOUT_MS = 10_000  # corosync-qdevice's default
 UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
@@ -159,6 +161,24 @@ def find_driver_setting(cluster: Cluster, nodeid: int) -> str:
     """Return which watchdogs a node may choose by itself: ANY_DRIVER, HARDWARE_DRIVER, or "" for none."""
     step = _find_step(cluster, nodeid)
     return dict(step.arguments).get("driver", "") if step is not None and step.agent == WATCHDOG else ""
+
+
+def needs_dependable_watchdog(cluster: Cluster, nodeid: int) -> bool:
+    """Return True if a lease must protect disks or guests, which neither softdog nor a virtual machine's watchdog can.
+
+    Both stop counting with their machine, which may then write again after it has counted as fenced.
+    """
+    step = _find_step(cluster, nodeid)
+    if step is None or step.agent != WATCHDOG or read_flag(dict(step.arguments).get(ACCEPT_RISK, "")):
+        return False
+    if find_driver_setting(cluster, nodeid) == HARDWARE_DRIVER:
+        return True
+    elements = [*cluster.rm.resources, *(service.element for service in cluster.rm.services)]
+    while elements:
+        if has_trait((element := elements.pop()).type, Trait.STORAGE | Trait.GUEST):
+            return True
+        elements += element.children
+    return False
 
 
 def parse_disks(devices: str, uuids: str) -> tuple[FenceDisk, ...]:

@@ -268,6 +268,11 @@ class CallHandler:
         """Propose to the cluster the configuration that this node started with."""
         self._config.propose_startup_config(document, reply, self._build_and_submit)
 
+    def propose_config(self, document: str, reply: ReplyCallback) -> None:
+        """Propose a configuration that this daemon has derived from the active one."""
+        call = UpdateConfig(document=document)
+        self._config.handle_call(call, reply, self._build_and_submit, self.membership.await_full_stop)
+
     def fence_stale_dlm_node(self, nodename: str, because: Reason) -> None:
         """Fence a member whose kernel locks conflict with this node's."""
         self._fencing.fence_stale_dlm_node(nodename, because, self._build_and_submit)

@@ -61,6 +61,7 @@ from standfast.node.daemon.exit_reason import (
 from standfast.node.daemon.exit_sequence import ExitSequence
 from standfast.node.daemon.fencing.fence_subsystem import FenceSubsystem
 from standfast.node.daemon.fencing.self_fencing_subsystem import SelfFencingSubsystem
+from standfast.node.daemon.fencing.timer_upgrade import WatchdogTimerUpgrade
 from standfast.node.daemon.hang_subsystem import HangSubsystem
 from standfast.node.daemon.health.alert_service_watch import AlertServiceWatch
 from standfast.node.daemon.health.health_subsystem import HealthSubsystem
@@ -286,6 +287,7 @@ class Daemon:
             AgentPreloader(runtime, self._server),
             lifetimes,
             self._fencing,
+            WatchdogTimerUpgrade(runtime, self._call_handler.propose_config),
             self._config,
             self._services,
             *self._guards,

@@ -10,7 +10,7 @@ from standfast.conf.edit.node_edits import append_node, collect_node_ids, find_n
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.watchdog_edits import find_automatic_watchdog
 from standfast.conf.fencing.fence_devices import needs_fence_methods
-from standfast.conf.fencing.self_fencing import HARDWARE_DRIVER, find_driver_setting
+from standfast.conf.fencing.self_fencing import find_driver_setting, needs_dependable_watchdog
 from standfast.conf.load import load_cluster
 from standfast.conf.syntax.document import Document
 from standfast.errors import StandfastError
@@ -155,10 +155,9 @@ def _plan_join(
         preflight.refuse_active_predecessor(status, name)
         cluster = load_cluster(CONF_NAME, (change.text if change else files.conf).encode())
         for node in cluster.nodes:
-            if node.name.lower() == name.lower() and (driver := find_driver_setting(cluster, node.nodeid)):
-                preflight.refuse_problems(
-                    list_watchdog_problems(facts, needs_hardware=driver == HARDWARE_DRIVER)
-                )
+            if node.name.lower() == name.lower() and find_driver_setting(cluster, node.nodeid):
+                needs_hardware = needs_dependable_watchdog(cluster, node.nodeid)
+                preflight.refuse_problems(list_watchdog_problems(facts, needs_hardware=needs_hardware))
         members = running.list_members(without=name)
         unreachable = context.access.try_connect(members)
         for error in unreachable.values():

@@ -4,7 +4,6 @@ Either is one configuration update. Each daemon arms its watchdog while it stage
 """
 
 from collections.abc import Iterator
-from functools import partial
 
 from msgspec import Struct
 
@@ -26,7 +25,7 @@ from standfast.operations.cluster.shell_transport import ShellTransport
 from standfast.operations.config.change import ChangeConfig
 from standfast.operations.config.documents import CONF_NAME
 from standfast.wire.control.fencing import FenceReport, GetFencing
-from standfast.wire.watchdog_facts import NEEDS_HARDWARE, SOFTDOG, USE_FENCE_DEVICE
+from standfast.wire.watchdog_facts import USE_FENCE_DEVICE, describe_undependable_watchdog
 
 _WITNESS_TIMEOUT_MS_MIN = 3_000
 _REPORT_S_MAX, _POLL_S = 10.0, 0.5
@@ -37,7 +36,7 @@ class EnableWatchdog(Struct, frozen=True, kw_only=True):
 
     ssh: ShellTransport
     witness: str = ""
-    accepts_softdog: bool = False  # even with shared disks
+    accepts_risk: bool = False  # of softdog and virtual machines, even with shared disks
 
     def plan(self, context: ClusterContext) -> ClusterPlan:
         """Check the configuration. Before a witness is added, also check every node's watchdog."""
@@ -45,23 +44,16 @@ class EnableWatchdog(Struct, frozen=True, kw_only=True):
         facts: preflight.Facts = {}
         if self.witness and self._make_witness_change().plan(context).changed:
             facts = preflight.inspect_nodes(context, [node.name for node in _load(document.text).nodes])
-        margin = self_fencing.DERIVED_MARGIN
-        plan = self.plan_for(context, document, facts, margin)
+        plan = self.plan_for(context, document, facts)
         if not facts:
-            ChangeConfig(edit=partial(self._edit, margin)).plan(context)
+            ChangeConfig(edit=self._edit).plan(context)
         return plan
 
-    def plan_for(
-        self,
-        context: ClusterContext,
-        document: Document,
-        facts: preflight.Facts,
-        margin: str = self_fencing.DERIVED_MARGIN,
-    ) -> ClusterPlan:
+    def plan_for(self, context: ClusterContext, document: Document, facts: preflight.Facts) -> ClusterPlan:
         """Return the plan for a configuration and the machines in `facts`, without asking a daemon."""
         witnessed = self._add_witness(document)
         _require_safe_lease(_load(witnessed.text))
-        change = ChangeConfig(edit=lambda _: self._edit(margin, witnessed)).validate(context, document)
+        change = ChangeConfig(edit=lambda _: self._edit(witnessed)).validate(context, document)
         cluster = _load(change.text)
         nodeid = cluster.nodes[0].nodeid
         failover_ms = compute_view_delay(cluster).ms + self_fencing.estimate_wait_ms(cluster, nodeid)
@@ -69,7 +61,7 @@ class EnableWatchdog(Struct, frozen=True, kw_only=True):
         summary = f"Watchdog fencing is enabled; {timing}"
         if not change.changed:
             return ClusterPlan(summary=summary)
-        needs_hardware = self_fencing.find_driver_setting(cluster, nodeid) == self_fencing.HARDWARE_DRIVER
+        needs_hardware = self_fencing.needs_dependable_watchdog(cluster, nodeid)
         preflight.refuse_problems(list_watchdog_problems(facts, needs_hardware=needs_hardware))
         names = ", ".join(node.name for node in cluster.nodes)
         timeouts = self_fencing.find_plan(cluster, nodeid)
@@ -94,13 +86,13 @@ class EnableWatchdog(Struct, frozen=True, kw_only=True):
         if self.witness:
             operation = self._make_witness_change()
             operation.execute(context, operation.plan(context))
-        context.coordinator.submit(partial(self._edit, self_fencing.DERIVED_MARGIN))
+        context.coordinator.submit(self._edit)
         _report_drivers(context)
         _warn_of_unproven_watchdogs(context)
         return ClusterResult(plan.summary)
 
-    def _edit(self, margin: str, document: Document) -> Document:
-        return enable_watchdog_fencing(document, accepts_softdog=self.accepts_softdog, lease_margin=margin)
+    def _edit(self, document: Document) -> Document:
+        return enable_watchdog_fencing(document, accepts_risk=self.accepts_risk)
 
     def _make_witness_change(self) -> ChangeQuorumDevice:
         return ChangeQuorumDevice(edit=self._add_witness, ssh=self.ssh)
@@ -153,8 +145,8 @@ def list_watchdog_problems(facts: preflight.Facts, *, needs_hardware: bool = Fal
             yield f"{node}: {watchdog.problem}"
         elif watchdog.is_busy:
             yield f"{node}: another program uses {watchdog.device}; turn off its use by systemd, sbd or Patroni"
-        elif needs_hardware and watchdog.driver == SOFTDOG:
-            yield f"{node}: {NEEDS_HARDWARE}"
+        elif needs_hardware and (problem := describe_undependable_watchdog(watchdog)):
+            yield f"{node}: {problem}"
 
 
 def _require_safe_lease(cluster: Cluster) -> None:

@@ -25,6 +25,7 @@ from standfast.conf.edit.change_text import describe_changes
 from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.versions import check_editable, set_config_version
+from standfast.conf.edit.watchdog_edits import derive_watchdog_timers
 from standfast.conf.fencing.fence_devices import needs_fence_methods
 from standfast.conf.load import LoadedConfig, load_document
 from standfast.conf.syntax.document import Document
@@ -147,6 +148,7 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
     force: bool = False  # accept the warnings of `refused_codes`, and the losses of the plan
     overwrites_local_edits: bool = False  # go on if this node's cluster.conf differs from the active version
     source: str = ""  # the file that a person edited; findings then name their line in it
+    is_verbatim: bool = False  # derive no setting from the edit
     follow_up: FollowUp | None = None
     review: Callable[[ConfigChange], None] = refuse_other_effects
 
@@ -154,6 +156,8 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
         """Return the edit of `old` without a plan, so the daemon is not asked. Raises StandfastError."""
         check_editable(old)
         version, edited = get_config_version(old), self.edit(old)
+        if not self.is_verbatim:
+            edited = derive_watchdog_timers(old, edited)
         if has_same_content(old, edited):
             return ConfigChange(base=old.text, text=old.text, old=version, new=version)
         new = set_config_version(edited, version + 1)

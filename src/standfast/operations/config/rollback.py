@@ -46,7 +46,7 @@ def roll_back_change(context: Context, plan: Plan) -> ConfigChange:
 
     context = replace(context, ask=mark_as_rollback(context.ask, plan.old))
     operation = ChangeConfig(
-        edit=restore_version, review=lambda _: None
+        edit=restore_version, is_verbatim=True, review=lambda _: None
     )  # a crash loop keeps changing the plan
     change = operation.plan(context)
     return operation.execute(context, change)

@@ -17,6 +17,7 @@ from standfast.conf.fencing.self_fencing import (
     find_driver_setting,
     find_plan,
     is_fenced_by_watchdog,
+    needs_dependable_watchdog,
 )
 from standfast.conf.model import Cluster
 from standfast.errors import RefusedError
@@ -49,11 +50,17 @@ from standfast.node.daemon.watchdog_keeper import WatchdogKeeper
 from standfast.node.fencing.watcher import CHECK_S, get_provisional_marker
 from standfast.node.fencing.watcher_client import WatcherClient, is_watchdog_orphaned, start_watcher
 from standfast.node.stall_detection import read_boottime_ms
-from standfast.this_machine.watchdog_choice import read_driver
+from standfast.this_machine.virtual_machine import is_virtual_machine
+from standfast.this_machine.watchdog_choice import inspect_watchdog, read_driver
 from standfast.wire.fence_mailbox import SlotOwner
 from standfast.wire.health import join_remedy
 from standfast.wire.storage import Condition, StorageItem
-from standfast.wire.watchdog_facts import NEEDS_HARDWARE, SOFTDOG
+from standfast.wire.watchdog_facts import (
+    NEEDS_HARDWARE,
+    SOFTDOG,
+    WatchdogFacts,
+    describe_undependable_watchdog,
+)
 
 ARM_MS_MAX = 20_000  # below the time that a node has to stage a configuration
 RETRY_WINDOW_MS = 120_000  # how long a watcher that started too slowly is kept for a repeated update
@@ -92,6 +99,8 @@ class SelfFencingSubsystem:
         plan = find_plan(cluster, self._me.nodeid)
         if plan is None:
             return ""
+        if obstacle := await self._describe_unprotected_disks(cluster):
+            return obstacle
         driver = find_driver_setting(cluster, self._me.nodeid)
         if driver and self._keeper.watchdog is None and self._keeper.prepare_device is not None:
             try:  # loading a module can take seconds
@@ -138,6 +147,16 @@ class SelfFencingSubsystem:
         """Return for how long the watcher has had no new proof. That is 0 if it needs none."""
         proven_ms = self._state.proven_ms
         return 0 if proven_ms is None else read_boottime_ms() - max(proven_ms, self._started_ms)
+
+    async def _describe_unprotected_disks(self, cluster: Cluster) -> str:
+        """Return why this machine's watchdog cannot protect the first disk or guest that comes to rely on it, or ""."""
+        active, nodeid = self._runtime.get_participant().session.config, self._me.nodeid
+        if not needs_dependable_watchdog(cluster, nodeid) or needs_dependable_watchdog(active, nodeid):
+            return ""
+        environ, watchdog = dict(build_helper_environment(self._runtime.setup)), self._keeper.watchdog
+        is_guest = await asyncio.to_thread(is_virtual_machine, environ)
+        driver = inspect_watchdog(environ).driver if watchdog is None else read_driver(watchdog.name)
+        return describe_undependable_watchdog(WatchdogFacts(driver=driver, is_virtual_machine=is_guest))
 
     def _adds_sbd_device(self, cluster: Cluster) -> bool:
         active, nodeid = self._runtime.get_participant().session.config, self._me.nodeid
