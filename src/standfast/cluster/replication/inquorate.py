@@ -78,7 +78,8 @@ def is_daemon_restart_expected(session: Session) -> bool:
     """Return True if a reachable member has lost its daemon without leaving, so that the daemon should return.
 
     A daemon that has just started and has no state expects this of every reachable host, provided that it has inherited
-    services that may still be running.
+    services that may still be running. So do members with lowered votes, because the corosync of a returning node
+    raises the expected votes before its daemon has started.
     """
     view, state = session.view, session.state
     if view is None:
@@ -88,6 +89,8 @@ def is_daemon_restart_expected(session: Session) -> bool:
         # A frozen service may have been started here by hand.
         has_freeze = any(record.value for record in select_kind(session.me.store, FREEZE))
         return (session.me.inherits or has_freeze) and bool(without)
+    if without and state.ballot.expected < state.ballot.table.expected_votes:
+        return True
     return any(m.nodeid in without and is_staying(m) for m in state.members)
 
 

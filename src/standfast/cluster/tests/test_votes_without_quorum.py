@@ -1,10 +1,13 @@
 """What operators ask about votes in a view without quorum: said twice, said late, and mixed with what is not about votes."""
 
+import pytest
+from msgspec.structs import replace
+
 from standfast.cluster.entry import Decision, Entry, Request
-from standfast.cluster.participant import Participant, step
-from standfast.cluster.participant_events import EntryDelivered
+from standfast.cluster.participant import Participant, compute_permission, step
+from standfast.cluster.participant_events import EntryDelivered, QuorumReported, TimePassed, ViewChanged
 from standfast.cluster.proposal import SetExpected, Tick
-from standfast.cluster.state import ExpectedRequest
+from standfast.cluster.state import GRACE_MS, ExpectedRequest
 from standfast.cluster.tests.cluster_story import ClusterStory
 from standfast.ids import NodeId
 from standfast.services.state.proposal import Answer
@@ -57,3 +60,16 @@ def test_refusal_that_is_read_twice_is_answered_once() -> None:
     once = read(node, decision)
     assert [v.request for v in once.session.verdicts] == ["r1"]
     assert read(once, decision).session.verdicts == once.session.verdicts
+
+
+@pytest.mark.parametrize("is_attainable", [True, False])
+def test_node_with_lowered_votes_waits_for_the_daemon_of_a_returning_node(is_attainable: bool) -> None:
+    story = ClusterStory()
+    for command in ("nodes 1 2 3", "begin 1", "expected 1 by=1"):
+        story.narrator(command)
+    node = story.world.machines[ONE].daemon
+    view = replace(node.session.view, view_id=node.session.view.view_id + 1, joined=(), hosts=(1, 2))
+    for event in (ViewChanged(view), QuorumReported(view.view_id, quorate=False, attainable=is_attainable)):
+        node = step(node, event, 0, 0)[0]
+    assert compute_permission(node).must_stop == ("" if is_attainable else "no quorum")
+    assert compute_permission(step(node, TimePassed(), GRACE_MS, 0)[0]).must_stop == "no quorum"
