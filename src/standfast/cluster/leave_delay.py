@@ -9,12 +9,15 @@ majority, only the present epoch can start them. Each resource needs that permis
 from msgspec.structs import replace
 
 from standfast.cluster.impairment import has_failed_disk
+from standfast.cluster.maintenance.local_mode import get_maintenance
 from standfast.cluster.modes import expects_failovers, is_leaving
 from standfast.cluster.planned_departures import list_nodes_needing_votes
+from standfast.cluster.reconciliation import Permission
 from standfast.cluster.replication.replica import Session
 from standfast.cluster.services.scheduler_input import build_scheduler_context
 from standfast.cluster.state import ClusterState, is_epoch_durable
 from standfast.services.defects import SCHEDULING, DefectBoundary
+from standfast.services.dependencies import UNPLANNED_WAIT_MS
 from standfast.services.scheduler.coordinator_decisions import decide_services
 from standfast.services.state.proposal import Start
 from standfast.services.state.record import ServiceState
@@ -40,6 +43,15 @@ def update_leave_deadline(session: Session, deadline_ms: int | None, local_ms: i
     else:
         return None
     return local_ms + delay_ms if deadline_ms is None else deadline_ms
+
+
+def choose_exit_order_wait_ms(session: Session, allowed: Permission) -> int:
+    """Return how long a service waits for its dependents when its daemon is told to exit, and cannot ask to leave.
+
+    In maintenance mode that is a planned stop, unless the other nodes rely on a prompt one.
+    """
+    is_planned = get_maintenance(session) is not None and (allowed.keeps_services or not allowed.must_stop)
+    return STOP_WAIT_MS_MAX if is_planned else UNPLANNED_WAIT_MS
 
 
 def _has_starts_at_stake(state: ClusterState) -> bool:

@@ -244,6 +244,16 @@ class DaemonServices:
 
         self._care.service_manager.tasks.create_task(stop())
 
+    def stop_for_exit(self, order_wait_ms: int, then: Callable[[], None]) -> None:
+        """Stop all services locally, as a daemon does that is told to exit and cannot ask to leave."""
+
+        async def stop() -> None:
+            self._gate.open()
+            await self._care.service_manager.stop_all(is_exiting=True, order_wait_ms=order_wait_ms)
+            then()
+
+        self._care.service_manager.tasks.create_task(stop())
+
     def create_service_subsystem(
         self, agency: SimulatedAgentProcesses, tasks: asyncio.TaskGroup
     ) -> ServiceSubsystem:

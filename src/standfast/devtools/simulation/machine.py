@@ -95,6 +95,9 @@ class ServiceCode(Protocol):
     def stop_all(self, then: Callable[[], None]) -> None:
         """Stop all services without the cluster."""
 
+    def stop_for_exit(self, order_wait_ms: int, then: Callable[[], None]) -> None:
+        """Do the same for an orderly exit."""
+
 
 class Daemon:
     """One incarnation of a node's daemon. `attempts` are its pending fencing attempts."""

@@ -122,6 +122,11 @@ class Operators:
             MaintenanceRequest(id=request_id, asked_by=machine.nodeid, action=action, force=True)
         )
 
+    def distrust_maintenance(self) -> None:
+        """Expect nothing of the mode any more: a node with an armed watchdog stops its services when it loses quorum."""
+        if self.may_work_by_hand:
+            self._set_maintenance(is_on=False)
+
     def _set_maintenance(self, *, is_on: bool) -> None:
         self.may_work_by_hand = is_on
         self._chronicle.append(steps.MaintenanceChanged(self._time.now_ms, is_on))

@@ -3,6 +3,8 @@
 from functools import partial
 
 from standfast.cluster.fencing.fence_lease import must_stay_armed
+from standfast.cluster.leave_delay import choose_exit_order_wait_ms
+from standfast.cluster.participant import compute_permission
 from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.faults.fault import ShutDown
 from standfast.devtools.simulation.machine import Daemon, Machine
@@ -35,7 +37,10 @@ def _shut_down(world: World, machine: Machine) -> None:
     elif daemon is not None:  # this does not model that an armed node keeps its lease in maintenance mode
         world.chronicle.append(steps.ConditionsChanged(world.time.now_ms, (machine.nodeid,)))
         daemon.is_ending = True
-        daemon.services.stop_all(partial(_exit_alone, world, machine, daemon))
+        wait_ms = choose_exit_order_wait_ms(
+            daemon.participant.session, compute_permission(daemon.participant)
+        )
+        daemon.services.stop_for_exit(wait_ms, partial(_exit_alone, world, machine, daemon))
     power_off_after_exit()
 
 

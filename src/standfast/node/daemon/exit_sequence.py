@@ -7,6 +7,7 @@ from typing import assert_never
 
 from standfast.cluster.explanation.takeover_forecast import list_retained_services
 from standfast.cluster.fencing.fence_lease import must_stay_armed
+from standfast.cluster.leave_delay import choose_exit_order_wait_ms
 from standfast.cluster.maintenance.local_mode import can_detach, get_maintenance
 from standfast.cluster.participant import compute_permission
 from standfast.engine.contract import Engine
@@ -30,6 +31,7 @@ from standfast.node.files.node_paths import build_node_paths
 from standfast.node.files.store_files import remove_volatile_store
 from standfast.node.services.all_services import LocalServiceManager
 from standfast.services.defects import DefectBoundary
+from standfast.services.dependencies import UNPLANNED_WAIT_MS
 from standfast.this_machine.dlm_state import DlmFiles
 from standfast.wire.control.protocol import Acknowledged, Failure
 
@@ -221,8 +223,13 @@ class ExitSequence:
         self._call_handler.requests.close()
         self._attempts.cancel_all()
         self._history.add("services.emergency-stop", self._nodename, "")
+        wait_ms = (
+            choose_exit_order_wait_ms(node.session, compute_permission(node))
+            if is_exiting
+            else UNPLANNED_WAIT_MS
+        )
         stopping = self._tasks.create_task(
-            self._service_manager.stop_all(is_exiting=is_exiting, retained=retained)
+            self._service_manager.stop_all(is_exiting=is_exiting, retained=retained, order_wait_ms=wait_ms)
         )
         hurry = self._tasks.create_task(self._wait_aborted.wait())
         self._watchdog_keeper.notifier.send_status("stopping all services")

@@ -30,7 +30,12 @@ from standfast.node.services.unitwatch import SystemdUnitMonitor
 from standfast.node.services.walker import ResourceTreeWalker
 from standfast.resources.delta import compare_trees, interrupts_service
 from standfast.resources.resource import ResourceKey, ResourceNode, Tree, get_startable_root
-from standfast.services.dependencies import DependencyGraph, build_dependency_graph, list_removed_edges
+from standfast.services.dependencies import (
+    UNPLANNED_WAIT_MS,
+    DependencyGraph,
+    build_dependency_graph,
+    list_removed_edges,
+)
 from standfast.services.instance_index import index_instances
 from standfast.services.work.startup_action import StartupAction, choose_startup_action, find_known_stopped
 from standfast.wire.health import WarningFields
@@ -299,13 +304,17 @@ class LocalServiceManager:
         )
 
     async def stop_all(
-        self, *, is_exiting: bool = False, retained: Collection[ServiceName] = ()
+        self,
+        *,
+        is_exiting: bool = False,
+        retained: Collection[ServiceName] = (),
+        order_wait_ms: int = UNPLANNED_WAIT_MS,
     ) -> tuple[ServiceName, ...]:
         """Stop all local services in order without reporting to the cluster; return those that may still be running.
 
         With `is_exiting`, the other nodes will assume that nothing runs here, so services that were never probed are
         stopped too. Frozen ones always are, because they may have been started here by hand. The `retained` services
-        keep running for the next daemon.
+        keep running for the next daemon. A service waits for its dependents for at most `order_wait_ms`.
         """
         if self._startup_probes is None:
             await self.walker.terminate_orphans()
@@ -323,7 +332,9 @@ class LocalServiceManager:
         # Roles that are held elsewhere still link a copy to their dependents.
         primaries = filter(is_primary, self._order.dependents)
         stopping = dict.fromkeys(name for name in (*self._runners, *primaries) if name not in retained)
-        await stop_in_order(stopping, self._order, partial(self._stop_for_exit, results))
+        await stop_in_order(
+            stopping, self._order, partial(self._stop_for_exit, results), order_wait_ms / 1000
+        )
         if (is_exiting or frozen) and self._startup_probes is not None:
             await asyncio.wait([self._startup_probes])  # the startup probes may have begun meanwhile
             slots = asyncio.Semaphore(INITIALIZE_BATCH_SIZE)

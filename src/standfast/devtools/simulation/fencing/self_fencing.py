@@ -28,6 +28,7 @@ from standfast.devtools.simulation import chronicle as steps
 from standfast.devtools.simulation.config.configs import FENCE_DISKS
 from standfast.devtools.simulation.faults.fault import FenceDisksFail, LossyLink
 from standfast.devtools.simulation.machine import Daemon, Machine
+from standfast.devtools.simulation.operators import Operators
 from standfast.devtools.simulation.scenario import Scenario
 from standfast.devtools.simulation.shared_disk import SharedDisk
 from standfast.devtools.simulation.timeline import Timeline, derive_rng
@@ -50,6 +51,7 @@ class Environment(Protocol):
     scenario: Scenario
     time: Timeline
     network: SimNetwork
+    operators: Operators
     machines: dict[NodeId, Machine]
     chronicle: list[steps.Step]
     counts: Counter[str]
@@ -133,6 +135,8 @@ class SimulatedSelfFencing:
             grant := leases.handle_entry(node, event.sender, event.entry, machine.local_ms(self._time.now_ms))
         ):
             daemon.port.send(encode(grant))
+        if watcher.state.plans and (node.session.quorate is False or node.session.evicted):
+            self._world.operators.distrust_maintenance()
         member = None if node.session.state is None else node.session.state.member(machine.nodeid)
         if (
             member is not None

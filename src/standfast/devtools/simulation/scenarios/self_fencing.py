@@ -25,7 +25,8 @@ def draw_self_fencing_scenario(seed: int) -> Scenario:
             draw = _draw_disk_fault if has_only_disk_faults or rng.random() < 0.4 else _draw_node_fault
             schedule.append(Scheduled(at_ms, draw(rng, node, ids)))
         at_ms += rng.choice((0, 10_000, 30_000))
-    if seed % 5 == 1 and not has_only_disk_faults:
+    has_maintenance = seed % 5 == 1 and len(ids) > 2 and not has_only_disk_faults
+    if has_maintenance:
         schedule = sorted([*schedule, *_draw_maintenance(rng, ids, schedule)], key=lambda step: step.at_ms)
     return Scenario(
         seed=seed,
@@ -34,7 +35,7 @@ def draw_self_fencing_scenario(seed: int) -> Scenario:
         two_node=len(ids) == 2,
         post_join_delay_s=30 if has_only_disk_faults else rng.choice((6, 30)),
         scene="self-fencing",
-        fence_disks=_draw_disks(rng, ids),
+        fence_disks=() if has_maintenance else _draw_disks(rng, ids),
         schedule=tuple(schedule),
         faults_end_ms=at_ms + 40_000,
     )
