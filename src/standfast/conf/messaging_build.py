@@ -255,13 +255,7 @@ def read_totem(root: Element) -> messaging.Totem:
         return totem
     if (link_count := _count_links(root)) > 1:
         return _apply_timers(totem, link_count, PAIR_LINKS_CONSENSUS_MS)
-    return _apply_timers(
-        totem,
-        1,
-        PAIR_ONE_LINK_CONSENSUS_MS,
-        ping_interval_ms=None,
-        ping_timeout_ms=PAIR_ONE_LINK_PING_TIMEOUT_MS,
-    )
+    return _apply_timers(totem, 1, PAIR_ONE_LINK_CONSENSUS_MS, ping_timeout_ms=PAIR_ONE_LINK_PING_TIMEOUT_MS)
 
 
 def _has_default_timers(root: Element, totem: messaging.Totem) -> bool:
@@ -276,7 +270,6 @@ def _apply_timers(
     link_count: int,
     consensus_ms: int | None,
     *,
-    ping_interval_ms: int | None = QUICK_PING_INTERVAL_MS,
     ping_timeout_ms: int | None = None,
 ) -> messaging.Totem:
     given = {link.number: link for link in totem.links}
@@ -286,7 +279,7 @@ def _apply_timers(
         consensus_ms=consensus_ms,
         settings=(("hold", HOLD_MS), *totem.settings),
         links=tuple(
-            replace(link, ping_interval_ms=ping_interval_ms, ping_timeout_ms=ping_timeout_ms)
+            replace(link, ping_interval_ms=QUICK_PING_INTERVAL_MS, ping_timeout_ms=ping_timeout_ms)
             for link in links
         ),
     )

@@ -33,7 +33,7 @@ def read(*methods, totem=""):
     devices = "".join(f'<fencedevice name="{name}" {settings}/>' for name, settings in DEVICES.items())
     loaded = load(
         "f",
-        f"""<cluster name="c" config_version="1">{totem}<fence_daemon power_probe="1"/><clusternodes>
+        f"""<cluster name="c" config_version="1">{totem}<clusternodes>
         <clusternode name="a" nodeid="1"><fence>{fence}</fence></clusternode><clusternode name="b" nodeid="2"/>
         </clusternodes><fencedevices>{devices}</fencedevices></cluster>""".encode(),
     )
@@ -88,6 +88,7 @@ def test_doubtful_device_is_never_asked(methods, proofs, obstacle, remedy):
     [
         ("", 500),
         ('<totem token="10000"/>', 500),
+        ('<totem><interface knet_ping_timeout="5000"/></totem><fence_daemon power_probe="1"/>', 500),
         ('<totem><interface knet_ping_interval="900"/></totem>', 2500),
     ],
 )
