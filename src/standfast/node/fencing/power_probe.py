@@ -8,12 +8,12 @@ import logging
 import time
 from collections.abc import Callable
 from functools import partial
-from operator import is_not
 
 from msgspec import Struct
 
 from standfast.cluster.fencing.power_probe import plan_member_probe
 from standfast.cluster.state import ClusterState
+from standfast.cluster.store.durable_store import DISTRUST, METHOD_DRILLS, select_kind
 from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.corosync.timers import compute_detection_delay, compute_effective_token_ms, tune_timers
 from standfast.conf.model import FenceStep
@@ -92,11 +92,13 @@ class PowerProbe:
 
     def _can_probe(self, state: ClusterState) -> bool:
         """Return True if some member could be probed. Otherwise, corosync's counters need not be polled."""
-        inputs = (state.document, state.fence.reports, state.store, state.members, state.maintenance)
-        if self._inputs is None or any(map(is_not, inputs, self._inputs, strict=True)):
+        members = [member.nodeid for member in state.members]
+        records = [select_kind(state.store, kind) for kind in (METHOD_DRILLS, DISTRUST)]
+        inputs = (state.document, state.protocol, state.maintenance, state.fence.reports, members, records)
+        if inputs != self._inputs:
             self._inputs = inputs
             self._has_plan = (
-                any(plan_member_probe(state, member.nodeid, (self._me,)).steps for member in state.members)
+                any(plan_member_probe(state, nodeid, (self._me,)).steps for nodeid in members)
                 and not get_effective_config(state).fence_daemon.forbids_power_probe
             )
         return self._has_plan
