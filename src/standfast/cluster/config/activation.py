@@ -12,7 +12,7 @@ from standfast.cluster.config.renames import find_renames
 from standfast.cluster.entry import ConfigWritten
 from standfast.cluster.fencing.distrusted_devices import record_distrusted_outlets
 from standfast.cluster.fencing.fence_delays import apply_new_fence_delays
-from standfast.cluster.fencing.method_drills import forget_drills_with_old_secrets
+from standfast.cluster.fencing.method_drills import forget_outdated_drills
 from standfast.cluster.fencing.service_release import revoke_releases
 from standfast.cluster.modes import StopPhase, get_stop_phase
 from standfast.cluster.proposal import ActivateConfig, BeginHalt, FinishDistribution
@@ -114,7 +114,7 @@ def activate_config(state: ClusterState, proposal: ActivateConfig) -> ClusterSta
 
 def _prepare_fence_records(state: ClusterState, new: Cluster) -> ClusterState:
     """Update what is stored about the fence devices, while their old settings are still known."""
-    return forget_drills_with_old_secrets(record_distrusted_outlets(state), new)
+    return forget_outdated_drills(record_distrusted_outlets(state), new)
 
 
 def _list_estranged_nodes(state: ClusterState, kept: set[NodeId]) -> tuple[tuple[NodeId, str], ...]:

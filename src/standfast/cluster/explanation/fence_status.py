@@ -37,6 +37,7 @@ from standfast.wire.control.fencing import (
     Proof,
     VictimReport,
 )
+from standfast.wire.protocol_versions import METHOD_DRILLS_SINCE
 
 NO_NODE = NodeId(0)
 
@@ -164,7 +165,7 @@ def _build_node_rows(state: ClusterState, members: tuple[NodeId, ...]) -> tuple[
             # A defective watchdog is reported as a distrusted device instead.
             needs_watchdog_drill=needs_watchdog_drill(state, node)
             and not list_distrusted_devices(state, node.nodeid),
-            methods=list_method_reports(state, node),
+            methods=list_method_reports(state, node) if state.protocol >= METHOD_DRILLS_SINCE else (),
         )
         for node in sorted(state.config.nodes, key=lambda node: node.nodeid)
     )

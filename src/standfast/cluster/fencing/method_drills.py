@@ -69,19 +69,20 @@ def record_drill_result(state: ClusterState, nodeid: NodeId, result: DrillResult
     return _write_results(state, nodeid, (results[digest] for digest in sorted(configured & results.keys())))
 
 
-def forget_drills_with_old_secrets(state: ClusterState, new: Cluster) -> ClusterState:
-    """Drop the drills of methods in which `new` changes only a secret, since their digests cannot show that.
+def forget_outdated_drills(state: ClusterState, new: Cluster) -> ClusterState:
+    """Drop the drills of the methods that `new` changes or removes. Part of `apply`.
 
-    An SNMP community or an API key selects the account, and the new one may not be allowed to switch. Part of `apply`.
+    A digest cannot show the change of a secret, although an SNMP community or an API key selects the account.
     """
     if state.protocol < METHOD_DRILLS_SINCE:
         return state
-    for node in new.nodes:
-        results = _read_results(state, node.nodeid)
-        old = [list_tested_settings(method) for method in _list_methods(state.config, node.nodeid)]
-        changed = {compute_method_digest(m) for m in node.methods if list_tested_settings(m) not in old}
-        kept = (result for digest, result in results.items() if digest not in changed)
-        state = _write_results(state, node.nodeid, kept)
+    for node in state.config.nodes:
+        if results := _read_results(state, node.nodeid):
+            remaining = [list_tested_settings(method) for method in _list_methods(new, node.nodeid)]
+            kept = {compute_method_digest(m) for m in node.methods if list_tested_settings(m) in remaining}
+            state = _write_results(
+                state, node.nodeid, (results[digest] for digest in sorted(kept & results.keys()))
+            )
     return state
 
 

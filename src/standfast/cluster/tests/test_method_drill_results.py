@@ -11,7 +11,7 @@ from standfast.cluster.fencing.distrusted_devices import (
 )
 from standfast.cluster.fencing.method_drills import (
     find_slowest_cut_ms,
-    forget_drills_with_old_secrets,
+    forget_outdated_drills,
     list_method_reports,
     record_drill_result,
 )
@@ -57,7 +57,7 @@ def configure(state, *methods, guests=()):
         CheckReport(by=by, round=0, version=1, at_s=0, paths=paths, is_physical=by not in guests)
         for by in (1, 2, 3)
     )
-    state = forget_drills_with_old_secrets(state, config)
+    state = forget_outdated_drills(state, config)
     return replace(state, config=config, fence=replace(state.fence, reports=reports))
 
 
@@ -110,6 +110,13 @@ def test_proof_belongs_to_the_settings_of_the_method(daemon, methods, proofs):
     assert list_proofs(configure(state, *methods)) == proofs.split()
 
 
+def test_machine_that_takes_the_place_of_a_removed_node_is_unproven(daemon):
+    state = drill(configure(daemon.session.state, BMC), BMC)
+    assert list_proofs(
+        forget_outdated_drills(state, replace(state.config, nodes=state.config.nodes[:2]))
+    ) == ["unproven"]
+
+
 def test_failed_drill_outlasts_a_good_check_until_another_drill_passes(daemon):
     state = drill(drill(configure(daemon.session.state, PDU), PDU), PDU, failure="no access")
     report = get_report(daemon, state)
@@ -125,9 +132,9 @@ def test_no_drill_is_advised_for_a_method_that_cannot_fence_a_healthy_node(daemo
     assert list_notices(daemon, configure(daemon.session.state, build_method("m", agent))) == []
 
 
-def test_no_result_is_stored_while_the_previous_release_is_a_member(daemon):
+def test_no_drill_is_stored_or_advised_while_the_previous_release_is_a_member(daemon):
     state = replace(configure(daemon.session.state, BMC), protocol=7)
-    assert drill(state, BMC) == state
+    assert (drill(state, BMC), list_notices(daemon, state)) == (state, [])
 
 
 def test_drill_that_takes_its_requester_down_distrusts_the_drilled_method(daemon):

@@ -147,7 +147,7 @@ class FenceRow(Struct, frozen=True, kw_only=True):
     has_methods: bool = True
     is_exempt: bool = False  # it has no fence method, and nothing requires one
     needs_watchdog_drill: bool = False  # it relies on a watchdog that no drill has tested
-    methods: tuple[MethodReport, ...] = ()  # those that a drill can test
+    methods: tuple[MethodReport, ...] = ()  # those that a drill can prove; none during a rolling upgrade
 
 
 class FenceRecord(Struct, frozen=True, kw_only=True):
