@@ -33,6 +33,7 @@ nav:
       - operate/impaired-nodes.md
       - operate/clones.md
       - operate/fencing.md
+      - operate/fence-recipes.md
       - operate/quorum.md
       - operate/configuration.md
       - operate/maintenance.md

@@ -48,12 +48,14 @@ def fingerprint(address: str, port: int) -> str:
 
 
 @contextmanager
-def vsphere(site: Site, folder: Path, power: Path, password: str, program: Path) -> Iterator[Device]:
+def vsphere(
+    site: Site, folder: Path, power: Path, password: str, program: Path, *, user: str = USER
+) -> Iterator[Device]:
     """Run the host, whose machines are those of the power controller behind this socket."""
     folder.mkdir()
     port = site.port(443, "tcp")
     (folder / "password").write_text(password)
-    command = (str(program), f"{site.address}:{port}", USER, f"{folder}/password", str(power))
+    command = (str(program), f"{site.address}:{port}", user, f"{folder}/password", str(power))
     with device(site, port, "tcp", command, folder, TMPDIR=str(folder)) as made:
         yield made
 
