@@ -45,11 +45,16 @@ def _parse_plug_line(line: str) -> tuple[str, str]:
 
 
 def _find_named_nodes(word: str, nodes: Collection[str]) -> list[str]:
-    """Return the nodes that a word of a label names. Whole names are compared, and either may lack its domain."""
-    if exact := [node for node in nodes if node.casefold() == word]:
-        return exact
-    return [
-        node
-        for node in nodes
-        if word == node.casefold().partition(".")[0] or node.casefold() == word.partition(".")[0]
-    ]
+    """Return the nodes that a word of a label names. Whole names are compared, and either may lack its domain.
+
+    A host name has no underscore, so that is a separator, as in "vapp1_psu", or else stands for a hyphen.
+    """
+    names = {node: node.casefold() for node in nodes}
+    for candidates in ({word, word.replace("_", "-")}, set(word.split("_"))):
+        short = {candidate.partition(".")[0] for candidate in candidates}
+        exact = [node for node, name in names.items() if name in candidates]
+        if found := exact or [
+            node for node, name in names.items() if name in short or name.partition(".")[0] in candidates
+        ]:
+            return found
+    return []

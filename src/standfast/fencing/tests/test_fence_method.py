@@ -249,6 +249,8 @@ def test_waiting_time_of_the_agents_own_counts() -> None:
         ("2,vapp1-old\n", ("2",), "vapp2 vapp1", ""),
         ("1,db-2\n2,db\n", ("1",), "db db-2", "db-2"),
         ("1,db-2\n2,db\n", ("1",), "db-2 db", ""),
+        ("1,db_2\n", ("1",), "db-2 db", ""),
+        ("2,VAPP1_psu\n", ("2",), "vapp2 vapp1", "vapp1"),
         ("1,pg.west.example\n", ("1",), "pg.east.example pg.west.example", "pg.west.example"),
         ("1,pg\n", ("1",), "pg.east.example pg.west.example", ""),
         ("", (), "vapp2 vapp1", ""),
