@@ -4,12 +4,13 @@ import asyncio
 
 from standfast.conf.model import Cluster
 from standfast.errors import StandfastError
+from standfast.fencing.link_loss import REJOIN_PERCENT, find_overdue_lease_ms
 from standfast.lab.logbook import log_exit, log_message
 from standfast.lab.processes import Reaper
 from standfast.node.corosync import corosync_process
+from standfast.node.corosync.lossy_link import describe_lossy_link
 from standfast.node.corosync.partial_split import (
     STARTUP_EXTENSION_S,
-    PartialPartition,
     find_partial_partition,
     query_peer_node_lists,
 )
@@ -37,9 +38,9 @@ class CorosyncProcess:
             path = build_node_paths("").cluster_conf
             cluster = corosync_process.read_cluster(path)
             if corosync_process.CONF.exists():  # the first time, all machines of the lab start at once
-                apart = await asyncio.to_thread(self._find_partial_partition, cluster)
-                if apart is not None:
-                    return f"corosync is waiting for a link: {apart.description}"
+                obstacle = await asyncio.to_thread(self._describe_faulty_link, cluster)
+                if obstacle:
+                    return f"corosync is waiting for a link: {obstacle}"
             corosync_process.write_conf(cluster, str(path), self._name, fallback=True)
             starting = corosync_process.start_corosync(output=None)
         except (StandfastError, OSError) as failure:
@@ -54,12 +55,18 @@ class CorosyncProcess:
             starting.close()
         return ""
 
-    def _find_partial_partition(self, cluster: Cluster) -> PartialPartition | None:
+    def _describe_faulty_link(self, cluster: Cluster) -> str:
+        """Return what `standfast node start --prepare` would wait for, or ""."""
         where = str(build_node_paths("").cluster_conf)
         (me,) = [node.nodeid for node in cluster.nodes if node.name == self._name]
+        if find_overdue_lease_ms(cluster, me) is not None and (
+            loss := describe_lossy_link(cluster, where, me, REJOIN_PERCENT)
+        ):
+            return loss
         others = {node.nodeid for node in cluster.nodes} - {me}
         answers = query_peer_node_lists(cluster, where, others, extension_s=STARTUP_EXTENSION_S)
-        return find_partial_partition(cluster, me, answers.peer_confs, answers.unreachable)
+        apart = find_partial_partition(cluster, me, answers.peer_confs, answers.unreachable)
+        return "" if apart is None else apart.description
 
     async def _wait_until_ready(
         self, starting: corosync_process.StartingCorosync, end: asyncio.Future[int]
