@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 
+from standfast.agents.catalogue import get_agent_module
 from standfast.wire.agent_calls import PACKET_BYTES_MAX, AgentExited, RunAgent, decode_answer, encode_request
 
 RUNS = 50
@@ -31,7 +32,7 @@ def median_ms(run: Callable[[], None]) -> float:
 def run_program(agent: str, operation: str, environment: Environment) -> None:
     """Start an agent as a program and wait for its end."""
     subprocess.run(
-        [sys.executable, "-m", f"standfast.agents.{agent}", operation],
+        [sys.executable, "-m", get_agent_module(agent), operation],
         env=dict(environment),
         stdout=subprocess.DEVNULL,
         check=False,

@@ -7,13 +7,16 @@ import asyncio
 import ssl
 import threading
 import time
+from base64 import b64decode, b64encode
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from msgspec import json
 from msgspec.structs import replace
 
+from standfast.alerting.tests.assessment import assess_status
 from standfast.conf.load import load_cluster
 from standfast.console.certificate import make_certificate
 from standfast.ids import NodeId, ServiceName
@@ -42,8 +45,6 @@ from standfast.wire.management.ricci import (
     ClusterFiles,
     CommandExited,
     Daemon,
-    DropCluster,
-    FoundCluster,
     Greeting,
     InterruptCommand,
     NodeReport,
@@ -57,6 +58,7 @@ from standfast.wire.management.ricci import (
     decode_call,
     encode_answer,
 )
+from standfast.wire.steps import node_steps
 
 CODE = "K7QF29XM"
 NOW_S = 1_800_000_000
@@ -146,13 +148,10 @@ class StandIn:
         self.commands: list[RunCommand] = []
         self.outputs: dict[str, tuple[str, int]] = {}  # by the command's first words; others print themselves
         self.files = ClusterFiles(cluster_conf="", key="")
-        self.is_founded = (
-            False  # by FoundCluster; it then starts, stops and applies files like a node of release 2
-        )
+        self.is_founded = False  # by a step; it then starts, stops and applies files
         self.is_off = False
         self.rushes = False  # sends one report after the other
         self.refuses_files = False
-        self.refuses = ""  # prefix of commands that it does not allow, like an older ricci
         self.holds = ""  # a command that begins so does not end
         self.flood = b""  # sent instead of a report
         self.hold = False  # answers nothing at all
@@ -187,8 +186,10 @@ class StandIn:
                 if not {"--last", "step"} & {*call.arguments}:  # the console sends these whenever it likes
                     self.commands.append(call)
                 words = " ".join(call.arguments)
-                if words == "standfast node step" or (self.refuses and words.startswith(self.refuses)):
-                    await say(Failure(code="ricci-command", text="it is not run for consoles"))
+                if words == "standfast node step":
+                    result = self._run_step(node_steps.decode_step(call.stdin))
+                    await say(Output(json.encode(result).decode()))
+                    await say(CommandExited(1 if result.error else 0))
                     return
                 if self.holds and words.startswith(self.holds):
                     await asyncio.Event().wait()
@@ -202,22 +203,52 @@ class StandIn:
                     self._take_effect(call)
                 await say(CommandExited(status))
             case InterruptCommand():
-                pass  # as an earlier release does
+                pass
             case ReadFiles():
                 await say(self.files)
-            case FoundCluster() if self.files.cluster_conf:
-                await say(Failure(code="ricci-has-cluster", text="cluster.conf is there already"))
-            case FoundCluster() if self.refuses_files:
-                await say(Failure(code="ricci-files", text="the disk is full; nothing was changed"))
-            case FoundCluster():
-                self.files = ClusterFiles(cluster_conf=call.cluster_conf, key=call.key)
-                self.is_founded = True
-                self._report_cluster(is_running=False)
-                await say(Acknowledged())
-            case DropCluster():
-                self.files = ClusterFiles(cluster_conf="", key="")
-                self.change(report_of(self.name, None))
-                await say(Acknowledged())
+
+    def _run_step(self, step: node_steps.NodeStep) -> node_steps.StepResult:
+        files = node_steps.NodeFiles(conf=self.files.cluster_conf, key=b64decode(self.files.key))
+        match step:
+            case node_steps.Inspect():
+                return node_steps.StepResult(facts=self._inspect(files))
+            case node_steps.ExportFiles():
+                return node_steps.StepResult(files=files)
+            case node_steps.InstallFiles() if self.refuses_files:
+                return node_steps.StepResult(
+                    code="conf-not-written", error="the disk is full; nothing was changed"
+                )
+            case node_steps.InstallFiles(files=new) | node_steps.RevertFiles(previous=new):
+                self.files = ClusterFiles(cluster_conf=new.conf, key=b64encode(new.key).decode())
+                self.is_founded = bool(new.conf)
+                if self.is_founded:
+                    self._report_cluster(is_running=False)
+                else:
+                    self.change(report_of(self.name, None))
+                return node_steps.StepResult(changed=new != files)
+            case node_steps.RemoveFiles():
+                return self._run_step(
+                    node_steps.RevertFiles(previous=node_steps.NodeFiles(), key_digest="", paths=())
+                )
+            case node_steps.ProbeLinks():
+                return node_steps.StepResult()
+            case _:
+                return node_steps.StepResult(code="call-unreadable", error="a stand-in lacks this step")
+
+    def _inspect(self, files: node_steps.NodeFiles) -> node_steps.NodeFacts:
+        cluster = load_cluster("cluster.conf", files.conf.encode()) if files.conf else None
+        return node_steps.NodeFacts(
+            release="1.0",
+            time_s=time.time(),
+            has_conf=cluster is not None,
+            cluster=cluster.name if cluster else "",
+            config_version=cluster.config_version if cluster else 0,
+            nodes=tuple(node.name for node in cluster.nodes) if cluster else (),
+            key_digest=node_steps.compute_key_digest(files.key),
+            is_enabled=True,
+            is_running=self.report.status is not None,
+            status=self.report.status,
+        )
 
     def _take_effect(self, call: RunCommand) -> None:
         command = " ".join(call.arguments[1:3])
@@ -239,7 +270,8 @@ class StandIn:
         self._changed.add(changed)
         try:
             while True:
-                await say(replace(self.report, time_ms=time.time_ns() // 1_000_000))
+                status = self.report.status and assess_status(self.report.status)
+                await say(replace(self.report, status=status, time_ms=time.time_ns() // 1_000_000))
                 if self.rushes:
                     await asyncio.sleep(
                         0

@@ -18,6 +18,7 @@ from tests.console.chromium import PROGRAM, Chromium, running_chromium
 from tests.console.stand_ins import StandIns, stand_ins, status_of
 from tests.support.storage_examples import add_storage
 
+from standfast.console.pages.actions.action import build_preview
 from standfast.ids import ServiceName
 from standfast.wire.control.protocol import Move, Moves
 from standfast.wire.control.service_logs import LogsOutput, NodeLogs, ResourceLog
@@ -162,9 +163,12 @@ def test_late_response_does_not_replace_a_newer_section(page: Chromium) -> None:
 
 def test_dialog_shows_consequences_and_then_the_output(page: Chromium, nodes: StandIns) -> None:
     first = nodes.nodes["vapp1"]
-    restart = Move(service=WEB, source="vapp1", target="vapp1", because="it is restarted on vapp1")
-    first.outputs["clusvcadm -R service:web1 --plan"] = (f"{encode(Moves((restart,))).decode()}\n", 0)
-    first.outputs["clusvcadm -R service:web1"] = ("Trying to restart <b>service:web1</b>...Success\n", 0)
+    restart = Move(
+        service=WEB, source="vapp1", target="vapp1", keeps_running=False, because="it is restarted on vapp1"
+    )
+    command = ("standfast", "service", "restart", WEB, "--wait")
+    first.outputs[" ".join(build_preview(command))] = (f"{encode(Moves((restart,))).decode()}\n", 0)
+    first.outputs[" ".join(command)] = ("Trying to restart <b>service:web1</b>...Success\n", 0)
     page.open(page.run("location.origin") + "/clusters/votus/services")
     page.click("a[href$='/do/restart?name=service%3Aweb1']")
     page.until("document.querySelector('dialog[open] .verdict')")
@@ -175,11 +179,7 @@ def test_dialog_shows_consequences_and_then_the_output(page: Chromium, nodes: St
     assert "<b>service:web1</b>...Success" in page.run("document.querySelector('dialog .output').textContent")
     page.click("dialog [data-close]")
     assert page.run("document.querySelector('dialog').open") is False
-    assert [call.arguments for call in first.commands if "--plan" not in call.arguments][-1] == (
-        "clusvcadm",
-        "-R",
-        "service:web1",
-    )
+    assert command in [call.arguments for call in first.commands]
 
 
 @pytest.mark.parametrize(

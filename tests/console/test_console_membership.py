@@ -1,6 +1,6 @@
-"""The console creates, grows and shrinks clusters of nodes that have no steps, like those of release 2.
+"""The console creates clusters of stand-in nodes, and rolls back or resumes an interrupted creation.
 
-tests/corosync/test_console_makes_a_cluster.py does so with real nodes.
+tests/corosync/test_console_makes_a_cluster.py also adds and removes real nodes.
 """
 
 from collections.abc import Iterator
@@ -8,9 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 from tests.console.browser import Browser, running_console, signed_in
-from tests.console.stand_ins import StandIn, StandIns, report_of, stand_ins, status_of
+from tests.console.stand_ins import StandIn, StandIns, stand_ins, status_of
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.lab
@@ -44,15 +43,6 @@ def ended(admin: Browser, task: str) -> Any:
     return admin.get(f"/api/tasks/{task}").json
 
 
-def wait_for(admin: Browser, cluster: str, spokesman: str) -> None:
-    """Wait until this node is heard with its daemon."""
-    with admin.events("/api/events") as events:
-        for _ in events:
-            found = admin.get(f"/api/clusters/{cluster}").json["nodes"]
-            if any(node["name"] == spokesman and node["daemon"] == "running" for node in found):
-                return
-
-
 def test_cluster_is_made_of_free_nodes(admin: Browser, nodes: StandIns) -> None:
     found = [nodes.add(name, None) for name in ("a1", "a2", "a3")]
     task = ended(
@@ -69,7 +59,6 @@ def test_cluster_is_made_of_free_nodes(admin: Browser, nodes: StandIns) -> None:
     assert ('<cluster name="alpha" config_version="1">' in conf, "two_node" in conf) == (True, False)
     assert len({node.files for node in found}) == 1
     assert [command.arguments for command in found[2].commands] == [
-        ("standfast", "config", "check", "-"),
         ("standfast", "node", "start", "--no-wait"),
     ]
     assert admin.get("/api/newcomers").json == []
@@ -108,38 +97,6 @@ def test_failed_start_is_rolled_back(admin: Browser, nodes: StandIns) -> None:
     assert (good.files.cluster_conf, bad.files.cluster_conf, good.report.status) == ("", "", None)
 
 
-def test_node_joins_and_leaves(admin: Browser, nodes: StandIns) -> None:
-    """The cluster of an earlier release is stopped to switch two-node mode, and only with permission."""
-    first, second, third = (nodes.add(name, None) for name in ("d1", "d2", "d3"))
-    ended(admin, admin.call("/api/create", name="delta", nodes=[typed(first), typed(second)]).json["id"])
-    wait_for(admin, "delta", "d1")
-    task = ended(admin, admin.call("/api/clusters/delta/nodes", **typed(third)).json["id"])
-    assert (task["state"], '"stops"' in task["text"], third.files.cluster_conf) == ("failed", True, "")
-    task = ended(admin, admin.call("/api/clusters/delta/nodes", **typed(third), stops=True).json["id"])
-    assert task["state"] == "done", task
-    (stop,) = (one for node in (first, second) for one in node.commands if "--full-stop" in one.arguments)
-    assert (third.files.cluster_conf, "two_node" in stop.stdin) == (stop.stdin, False)
-    assert third.files.key == first.files.key != ""
-
-    for node in (first, second):  # as real members have it
-        node.files = third.files
-        nodes.tell(
-            node,
-            report_of(
-                node.name, replace(status_of("delta", ("d1", "d2", "d3"), node.name), config_version=2)
-            ),
-        )
-    wait_for(admin, "delta", "d3")
-    assert admin.call("/api/clusters/delta/nodes/d4/remove").status == 409
-    task = ended(admin, admin.call("/api/clusters/delta/nodes/d3/remove").json["id"])
-    assert task["state"] == "done", task
-    assert (third.files.cluster_conf, third.is_paired) == ("", False)
-    (update,) = (
-        one for node in (first, second) for one in node.commands if one.arguments[2:4] == ("apply", "--yes")
-    )
-    assert ('name="d3"' in update.stdin, "two_node" in update.stdin) == (False, False)
-
-
 def test_work_continues_after_a_restart_of_the_console(tmp_path: Path) -> None:
     data = tmp_path / "data"
     with running_console(data) as lines:
@@ -152,11 +109,11 @@ def test_work_continues_after_a_restart_of_the_console(tmp_path: Path) -> None:
             task = admin.call("/api/create", name="eta", nodes=[typed(node)]).json["id"]
             with admin.events(f"/api/tasks/{task}/events") as events:
                 next(found for _, found in events if '"what":"start","state":"running"' in found)
-            eventually(lambda: len(node.commands) == 2, what="the start's arrival on the node")
+            eventually(lambda: len(node.commands) == 1, what="the start's arrival on the node")
         node.holds = ""
         with running_console(data) as lines:
             assert ended(signed_in(data, lines), task)["state"] == "done"
-        assert [command.arguments[2] for command in node.commands] == ["check", "start", "check", "start"]
+        assert [command.arguments[2] for command in node.commands] == ["start", "start"]
 
 
 def test_pages_say_where_the_whole_cluster_has_to_stop(admin: Browser, nodes: StandIns) -> None:

@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 import pytest
 from msgspec.structs import replace
 from tests.console.browser import Browser, running_console, signed_in
-from tests.console.stand_ins import NOW_S, StandIns, stand_ins, status_of
+from tests.console.stand_ins import StandIns, stand_ins
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.lab
@@ -61,39 +61,9 @@ def asked(nodes: StandIns, name: str) -> list[str]:
     return [" ".join(call.arguments) for call in nodes.nodes[name].commands]
 
 
-def join_anew(nodes: StandIns, *names: str) -> None:
-    """Let all nodes say that these are members again."""
-    for node in nodes.nodes.values():
-        status = status_of("votus", NAMES, node.name)
-        members = tuple(
-            replace(one, membership=replace(one.membership, joined_s=NOW_S)) if one.name in names else one
-            for one in status.nodes
-        )
-        nodes.tell(node, replace(node.report, status=replace(status, nodes=members)))
-
-
-def test_nodes_with_an_older_ricci_are_rebooted_directly_in_order(admin: Browser, nodes: StandIns) -> None:
-    for node in nodes.nodes.values():
-        node.refuses = "standfast cluster rollout"
-    task = begin(admin, "reboot", "vapp2", "vapp3")
-    eventually(lambda: "standfast node reboot" in asked(nodes, "vapp2"))
-    assert "standfast node reboot" not in asked(nodes, "vapp3")
-    join_anew(nodes, "vapp2")
-    eventually(lambda: "standfast node reboot" in asked(nodes, "vapp3"))
-    join_anew(nodes, "vapp2", "vapp3")
-    found = ended(admin, task)
-    assert found["state"] == "done", found
-    assert "rebooting them without a rollout" in admin.get(f"/tasks/{task}").text
-    assert [(step["node"], step["state"]) for step in found["steps"]] == [
-        ("vapp2", "done"),
-        ("vapp3", "done"),
-    ]
-
-
 def test_stopped_rollout_fails_the_task_at_its_node(admin: Browser, nodes: StandIns) -> None:
     order = {"id": "1", "nodes": NAMES, "limit_s": 60, "settle_s": 1}
     for node in nodes.nodes.values():
-        node.refuses = ""
         node.outputs["standfast cluster rollout --json"] = (
             json.dumps({"order": order, "finished": 1, "stopped": "timeout"}),
             0,
@@ -103,19 +73,22 @@ def test_stopped_rollout_fails_the_task_at_its_node(admin: Browser, nodes: Stand
     assert [step["state"] for step in found["steps"]] == ["done", "failed", None]
 
 
-def test_failure_leaves_the_others_as_they_are(admin: Browser, nodes: StandIns) -> None:
+def test_failed_standby_of_several_nodes_shows_its_output(admin: Browser, nodes: StandIns) -> None:
     for node in nodes.nodes.values():  # whichever is asked
-        node.outputs["standfast node standby vapp1"] = ("one\nservice stays", 1)
+        node.outputs["standfast node standby vapp1 vapp2 --yes"] = ("one\nservice stays", 1)
     task = begin(admin, "drain", "vapp1", "vapp2")
     found = ended(admin, task)
-    assert (found["state"], found["text"]) == ("failed", "not completed: vapp1; skipped: vapp2")
-    assert "vapp1: one\nvapp1: service stays\n" in admin.get(f"/tasks/{task}").text
-    assert not any("standfast node standby vapp2" in asked(nodes, name) for name in NAMES)
+    assert (found["state"], found["text"]) == ("failed", "not completed: vapp1, vapp2")
+    assert "service stays" in admin.get(f"/tasks/{task}").text
 
 
 def test_failure_of_one_service_does_not_stop_the_others(admin: Browser, nodes: StandIns) -> None:
+    steps = [{"service": "service:web1", "state": "failed"}, {"service": "service:web3", "state": "done"}]
     for node in nodes.nodes.values():
-        node.outputs["clusvcadm -R service:web1"] = ("it failed", 1)
+        node.outputs["standfast service restart - --wait --json"] = (
+            json.dumps({"changed": True, "moves": [], "services": steps}),
+            1,
+        )
     found = ended(admin, begin(admin, "restart", "service:web1", "service:web3"))
     assert (found["text"], [step["state"] for step in found["steps"]]) == (
         "not completed: web1",
@@ -129,13 +102,13 @@ def test_bulk_action_can_be_resumed_after_a_restart_of_the_console(tmp_path: Pat
         pass
     with stand_ins(tmp_path, data / "client.pem") as nodes:
         (node, _) = nodes.add_cluster("votus", NAMES[:2])
-        node.holds = "clusvcadm -Z"
+        node.holds = "standfast service freeze - --json"
         with running_console(data) as lines:
             admin = signed_in(data, lines)
             admin.call("/api/clusters", address=f"127.0.0.1:{node.port}", code="K7QF-29XM")
             eventually(lambda: admin.get("/api/clusters/votus").json["services"])
             task = begin(admin, "freeze", "service:web1", "service:web2")
-            eventually(lambda: "clusvcadm -Z service:web1" in asked(nodes, "vapp1"))
+            eventually(lambda: node.holds in asked(nodes, "vapp1"))
         first, second = (status := node.report.status).services
         status = replace(status, services=(replace(first, frozen=True), second))
         nodes.tell(node, replace(node.report, status=status))
@@ -143,6 +116,6 @@ def test_bulk_action_can_be_resumed_after_a_restart_of_the_console(tmp_path: Pat
             admin = signed_in(data, lines)
             found = ended(admin, task)
             assert (found["state"], found["text"]) == ("lost", "the console was restarted")
-            assert [step["state"] for step in found["steps"]] == ["done", None]
+            assert [step["state"] for step in found["steps"]] == ["done", "lost"]
             assert f'?resume={task}">Resume' in admin.get(f"/tasks/{task}").text
             assert "<h1>Freeze web2</h1>" in admin.get(f"/clusters/votus/several?resume={task}").text

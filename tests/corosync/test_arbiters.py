@@ -11,8 +11,6 @@ import pytest
 from tests.corosync.by_hand import Machine, Rig, rig_by_hand
 from tests.support.waiting import eventually
 
-from standfast.alerting.status_problems import assess_status
-
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300), pytest.mark.timing]
 
 DEVICE = '<quorumd model="net" host="10.1.4.1" algorithm="ffsplit" tls="off"/>'
@@ -76,7 +74,7 @@ def test_one_of_two_nodes_takes_over_with_the_vote_of_the_quorum_device() -> Non
         eventually(
             lambda: "\nQuorum device votes: 1\nTotal votes: 3\n" in one.run("cman_tool", "status").stdout
         )
-        assert not [found for found in assess_status(one.view()).problems or () if "quorum" in found.text]
+        assert not [found for found in one.view().problems or () if "quorum" in found.text]
         survivor = two if first == one.name else one
         rig.lab.kill(first)
         wait_owner(survivor, {survivor.name})

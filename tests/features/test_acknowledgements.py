@@ -4,7 +4,7 @@ import pytest
 from msgspec import convert
 from msgspec.structs import replace
 
-from standfast.alerting.status_problems import assess_status
+from standfast.alerting.tests.assessment import assess_status
 from standfast.cli.services.status_summary import render_summary
 from standfast.cli.services.status_verdict import SummaryStyle
 from standfast.console.api.clusters import NewAcknowledgement

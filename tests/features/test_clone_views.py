@@ -4,7 +4,7 @@ import pytest
 from lxml import html
 from msgspec.structs import replace
 
-from standfast.alerting.status_problems import assess_status
+from standfast.alerting.tests.assessment import assess_status
 from standfast.cli.config.completion_names import extract_names
 from standfast.cli.config.plan import render_plan
 from standfast.cli.services.status import render_clones_and_attributes, render_warnings_and_notes

@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.alerting.alerts import make_alert_key
-from standfast.alerting.status_problems import assess_status
+from standfast.alerting.tests.assessment import assess_status
 from standfast.cli.doctor.node_checks import convert_health_warnings
 from standfast.cli.doctor.stalls import assess_stall, find_longest_stall
 from standfast.cli.rollout.obstacles import find_health_obstacle
@@ -49,10 +49,9 @@ from standfast.this_machine.replaced_code import list_deleted_mapped_binaries
 from standfast.wire.control.forecast import FailureKind
 from standfast.wire.control.protocol import Status, build_failure, decode_answer, encode_answer
 from standfast.wire.control.rollout import RolloutOrder, RolloutStatus
-from standfast.wire.health import STALLED, Check, HealthWarning, Severity, WarningFields
+from standfast.wire.health import STALLED, Check, Severity, WarningFields
 from standfast.wire.ledger import DAY_MS, LedgerLine
-from standfast.wire.legacy.warnings import decode_warning
-from standfast.wire.storage import NodeStorage, StorageItem
+from standfast.wire.storage import StorageItem
 
 ONE = NodeId(1)
 CONF = """<cluster name="c" config_version="1"><clusternodes>
@@ -176,19 +175,6 @@ def test_warning_fields_are_bounded() -> None:
     (remark,) = state.member(NodeId(2)).remarks
     assert remark.fields == WarningFields(remark.text, "fix it")
     assert len(remark.text) == CHARS_MAX
-
-
-def test_fields_are_recovered_from_the_texts_of_earlier_releases() -> None:
-    def decode(text: str) -> WarningFields:
-        report = NodeStorage(node="a", items=(StorageItem(kind="gfs2", name="/srv", condition="failed"),))
-        return decode_warning(HealthWarning(node="a", check="", text=text), [report])
-
-    problem = "link 1 to b, c is down, and the cluster is using another link"
-    assert decode(f"{problem}; fix it; see: x") == WarningFields(problem, "fix it; see: x", 1, ("b", "c"))
-    problem = "GFS2 file system /srv has failed"
-    assert decode(f"{problem}; fix it") == WarningFields(
-        problem, "fix it", storage_kind="gfs2", storage_name="/srv"
-    )
 
 
 def test_quorum_device_counts_only_where_it_votes_for_the_survivors() -> None:

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from standfast.alerting.status_problems import assess_status
+from standfast.alerting.tests.assessment import assess_status
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
 from standfast.cluster.tests.test_maintenance import run_request

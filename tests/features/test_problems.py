@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from standfast.alerting.alerts import update_alerts
 from standfast.alerting.node_problems import find_unproven_fencing
 from standfast.alerting.service_summary import count_running_services, summarize_services
-from standfast.alerting.status_problems import assess_status
+from standfast.alerting.tests.assessment import assess_status
 from standfast.cli.rhcs import clustat
 from standfast.cli.services import status as status_command
 from standfast.cli.services.status_summary import render_summary
@@ -30,10 +30,9 @@ from standfast.fencing.device_failures import DeviceFailure
 from standfast.node.control.local_status import add_local_node_notes
 from standfast.wire.bans import Ban, build_ban_write
 from standfast.wire.control.fencing import FencePath, Proof
-from standfast.wire.control.protocol import Status, encode_answer
+from standfast.wire.control.protocol import encode_answer
 from standfast.wire.control.replicas import CopyStatus, FailoverRisk, ReplicaStatus
-from standfast.wire.health import Severity, WarningFields
-from standfast.wire.legacy.warnings import decode_worry_subjects
+from standfast.wire.health import Cause, CauseKind, Severity, WarningFields
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
 from standfast.wire.resource_state import ResourcePart, ResourceState
 
@@ -44,8 +43,6 @@ DOMAIN = (
 DB = DOMAIN + make_service('domain="d"', name="db", script="db")
 SHOP = DB + make_service('depend="service:db"', name="app", script="app") + make_clone()
 ROLES = make_clone(2, 'primaries="1" notify="0"')
-NEW_FIELDS = {"problems", "unknown_services", "condition", "planned", "cause", "preferred_node", "was_fenced"}
-NEW_FIELDS |= {"has_blocker", "note_summary", "warning_fields", "worry_subjects"}
 
 
 def play(*commands, rm=SHOP, setup=()):
@@ -56,19 +53,6 @@ def play(*commands, rm=SHOP, setup=()):
 
 def get_status(scene):
     return build_cluster_status(scene.world.machines[1].daemon, scene.state.wall_s, addresses={}, clients=0)
-
-
-def remove_new_fields(status):
-    """Return the status as an earlier release sends it."""
-
-    def strip(record):
-        return {name: value for name, value in record.items() if name not in NEW_FIELDS}
-
-    sent = strip(json.decode(json.encode(status)))
-    sent["nodes"] = [strip(one) | {"fencing": None} for one in sent["nodes"]]
-    sent["clones"] = [strip(one) for one in sent["clones"]]
-    sent["services"] = sent["services"] and [strip(one) for one in sent["services"]]
-    return json.decode(json.encode(sent), type=Status)
 
 
 def describe(status):
@@ -128,34 +112,24 @@ def test_node_is_offline_since_its_loss_however_long_the_fencing_took():
     assert offline.since_s == lost.since_s <= scene.state.wall_s - 20
 
 
-@pytest.mark.parametrize("commands", [commands for commands, _ in CASES.values()], ids=CASES)
-def test_status_of_an_earlier_release_gives_the_same_answers(commands):
-    status = get_status(play(*commands))
-    earlier = assess_status(remove_new_fields(status))
-    assert list_conditions(earlier) == list_conditions(status)
-    assert [(one.key, one.kind, one.severity, one.affected, one.remedy) for one in earlier.problems] == [
-        (one.key, one.kind, one.severity, one.affected, one.remedy) for one in status.problems
-    ]
+def test_offline_node_is_described_without_the_advice_in_its_note():
+    status = get_status(play("dies 3", "fenced 3 ok by=1"))
+    (problem,) = assess_status(status).problems
+    assert problem.text.startswith("node3 is down: it was fenced, and it has not rejoined yet")
+    assert "standfast why" in status.nodes[2].note
+    assert "standfast why" not in problem.text
 
 
-@pytest.mark.parametrize("convert", [lambda status: status, remove_new_fields], ids=["current", "earlier"])
-class TestFieldsOfAnyRelease:
-    def test_offline_node_is_described_without_the_advice_in_its_note(self, convert):
-        status = convert(get_status(play("dies 3", "fenced 3 ok by=1")))
-        (problem,) = assess_status(status).problems
-        assert problem.text.startswith("node3 is down: it was fenced, and it has not rejoined yet")
-        assert "standfast why" in status.nodes[2].note
-        assert "standfast why" not in problem.text
+def test_warning_has_its_subject():
+    status = get_status(play(*("check service:db failed",) * 3))
+    assert status.worry_subjects == ("service:db",)
 
-    def test_warning_has_its_subject(self, convert):
-        status = convert(get_status(play(*("check service:db failed",) * 3)))
-        assert decode_worry_subjects(status) == ("service:db",)
 
-    def test_wait_names_only_a_blocker(self, convert):
-        status = convert(get_status(play("agents by hand", "ask -d service:db by=1")))
-        pending = assess_progress(status, ("service:app", "service:db"), needs_all_nodes=False).pending
-        assert pending[0] == "service:app is stopping"
-        assert "it waits for its dependents to stop: service:app" in pending[1]
+def test_wait_names_only_a_blocker():
+    status = get_status(play("agents by hand", "ask -d service:db by=1"))
+    pending = assess_progress(status, ("service:app", "service:db"), needs_all_nodes=False).pending
+    assert pending[0] == "service:app is stopping"
+    assert "it waits for its dependents to stop: service:app" in pending[1]
 
 
 def test_connection_warning_is_not_split():
@@ -266,14 +240,13 @@ def test_failed_fencing_overrides_a_successful_check():
     }
 
 
-@pytest.mark.parametrize("convert", [lambda status: status, remove_new_fields], ids=["current", "earlier"])
-def test_wait_continues_until_the_first_probe_is_complete(convert):
+def test_wait_continues_until_the_first_probe_is_complete():
     node = play(rm=DB).world.machines[1].daemon
     state = node.session.state
     (record,) = state.services
     new = type(record)(name=record.name, may_run_on=(2,))
     node = replace(node, session=replace(node.session, state=replace(state, services=(new,))))
-    status = assess_status(convert(build_cluster_status(node, 0, addresses={}, clients=0)))
+    status = assess_status(build_cluster_status(node, 0, addresses={}, clients=0))
     outcome = assess_progress(status, None, needs_all_nodes=True)
     assert (outcome.pending, outcome.problems) == (("service:db has not started yet",), ())
     assert [(one.headline, one.planned) for one in status.problems] == [("db: not started yet", True)]
@@ -383,7 +356,7 @@ def test_summary_fits_80_columns_and_needs_no_colour(commands):
 
 
 def test_summary_of_a_large_cluster_lists_only_what_needs_attention():
-    status = remove_new_fields(get_status(play(rm=DB)))
+    status = replace(get_status(play(rm=DB)), problems=None)
     (row,) = status.services
     running = (replace(row, name=f"service:app{number}") for number in range(700))
     stopped = (
@@ -393,10 +366,11 @@ def test_summary_of_a_large_cluster_lists_only_what_needs_attention():
             state="stopped",
             owner=None,
             because=f"cause {number % 20}",
+            cause=Cause(kind=CauseKind.OTHER.value, text=f"cause {number % 20}"),
         )
         for number in range(300)
     )
-    status = replace(status, services=(*running, *stopped))
+    status = assess_status(replace(status, services=(*running, *stopped)))
     lines = render_summary(status, SummaryStyle()).splitlines()
     assert lines[0] == "Cluster story: degraded (3 of 3 nodes online, 700 of 1000 services running)"
     assert "Problems not listed: 12; list them with --all" in lines

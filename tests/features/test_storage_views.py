@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 from tests.support.storage_examples import BLOCKED_MOUNT, FAILED_DISK, FENCE_DISK, GROUP, MOUNT, add_storage
 
-from standfast.alerting.status_problems import assess_status
+from standfast.alerting.tests.assessment import assess_status
 from standfast.cli.doctor.storage_checks import check_storage_status
 from standfast.cli.ledger.report_html import render_html
 from standfast.cli.ledger.report_text import render_report_text
@@ -16,7 +16,7 @@ from standfast.cli.storage.status import render_overview
 from standfast.ledger.migration import migrate_line
 from standfast.ledger.report import build_report
 from standfast.monitoring.metrics import render_node_metrics
-from standfast.monitoring.tests.looks import look, service
+from standfast.monitoring.tests.looks import assess, look, service
 from standfast.node.daemon.health.health_subsystem import HealthEventRecorder
 from standfast.node.files.event_history import NodeHistory
 from standfast.wire.health import Severity
@@ -31,7 +31,7 @@ STATUS = add_storage(PLAIN.status)
 def test_cluster_without_storage_shows_nothing_new() -> None:
     assert render_storage_summary(PLAIN.status) == ""
     page = "".join(
-        line for line in render_node_metrics(PLAIN, None, 0).splitlines() if not line.startswith("#")
+        line for line in render_node_metrics(assess(PLAIN), None, 0).splitlines() if not line.startswith("#")
     )
     assert [
         word for word in ("standfast_storage", "standfast_locks", "gfs2", '"storage"') if word in page
@@ -73,7 +73,7 @@ def test_metrics_give_the_condition_on_each_node() -> None:
         'standfast_gfs2_journals{cluster="votus",name="/srv/<b>"} 3',
         'standfast_locks_held{cluster="votus"} 2',
         'standfast_locks_paused{cluster="votus"} 1',
-    } <= set(render_node_metrics(replace(PLAIN, status=STATUS), None, 0).splitlines())
+    } <= set(render_node_metrics(assess(replace(PLAIN, status=STATUS)), None, 0).splitlines())
 
 
 @pytest.fixture

@@ -13,8 +13,6 @@ from ipaddress import IPv4Address, IPv6Address
 from itertools import product
 from pathlib import Path
 
-from msgspec.structs import replace
-
 from standfast.agents.fence.fence_agent import parse_option_lines
 from standfast.agents.fence_lab import AGENT as FENCE_LAB
 from standfast.agents.network import arp_packets as packets
@@ -120,9 +118,7 @@ def daemons_status(path: Path) -> object:
     code = clustat.main([], line, out, err) or clustat.main(["--json"], line, out, err)
     if code == 0:
         status = parse_status(line(False))
-        out.writelines(
-            render_summary(one, SummaryStyle()) for one in (status, replace(status, problems=None))
-        )
+        out.write(render_summary(status, SummaryStyle()))
     return code, out.getvalue(), err.getvalue()
 
 

@@ -7,12 +7,13 @@ import sys
 from functools import partial
 from pathlib import Path
 
+from standfast.agents.catalogue import get_agent_module
 from standfast.agents.contract import run_catching_errors
 
 if __name__ == "__main__":
     while True:
         kind, operation, env = json.loads(Path("/run/request").read_text())
-        agent = importlib.import_module(f"standfast.agents.{kind}")
+        agent = importlib.import_module(get_agent_module(kind))
         if (pid := os.fork()) == 0:
             output = os.open("/run/output", os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
             os.dup2(output, 1)

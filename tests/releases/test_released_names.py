@@ -48,20 +48,6 @@ ENTRIES = {
 }
 """What programs outside of the package, and scripts of administrators, import."""
 
-AGENTS = (
-    "clusterfs",
-    "fs",
-    "ip",
-    "lvm",
-    "mysql",
-    "netfs",
-    "nfsclient",
-    "postgres_8",
-    "script",
-    "tomcat_5",
-    "vm",
-)
-
 
 @pytest.mark.parametrize("module", ENTRIES)
 def test_module_has_what_others_import(module: str) -> None:
@@ -69,12 +55,6 @@ def test_module_has_what_others_import(module: str) -> None:
     assert [
         name for name in ENTRIES[module] if not callable(getattr(found, name, None)) and name != "event"
     ] == []
-
-
-@pytest.mark.parametrize("name", AGENTS)
-def test_agent_runs_by_its_name_alone(name: str) -> None:
-    words = (sys.executable, "-m", f"standfast.agents.{name}", "meta-data")
-    assert "<resource-agent" in subprocess.run(words, capture_output=True, check=True, text=True).stdout
 
 
 def test_daemon_of_the_previous_release_finds_its_fork_server() -> None:

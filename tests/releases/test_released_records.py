@@ -13,7 +13,10 @@ from standfast.wire.control import protocol as control
 from standfast.wire.management import ricci
 
 RELEASED = Path(__file__).parents[1] / "golden/control_socket"
-"""A file for each interface, a line for each record: name, tag, and fields with types; `!`: required."""
+"""A file for each interface, a line for each record: name, tag, and fields with types; `!`: required.
+
+They omit the records that the previous release uses only with still earlier ones.
+"""
 
 INTERFACES = {f"released-{PREVIOUS}": control, f"ricci-{PREVIOUS}": ricci}
 

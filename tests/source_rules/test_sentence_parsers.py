@@ -1,6 +1,5 @@
 """Only the readers of earlier releases take sentences apart (docs/dev/decisions/reason-codes.md)."""
 
-import ast
 import re
 from pathlib import Path
 
@@ -8,12 +7,11 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2] / "src/standfast"
 ALLOWED = {
-    r"\breword_crashes\b": {"messages/instance_names.py"},
     r"\bshorten_agent_calls\b": {
         "messages/agent_call_line.py",
         "messages/instance_names.py",
     },  # a frozen layout
-    r"\b(?:split_remedy|parse_warning_text)\b": {"wire/health.py"},
+    r"\bsplit_remedy\b": {"wire/health.py"},
     r"\bdecode_agent_message\b": {  # where an agent's output enters the daemon
         "wire/health.py",
         "node/daemon/storage/dlm_subsystem.py",
@@ -29,24 +27,11 @@ ALLOWED = {
 """Each way to parse a sentence, with the modules that may use it besides the legacy ones."""
 
 LEGACY = {
-    "alerting/legacy_failures.py",
-    "alerting/legacy_status.py",
-    "messages/legacy_crashes.py",
-    "ledger/legacy/report.py",
     "ledger/frozen_texts.py",
     "ledger/migration.py",
     "wire/legacy/reasons.py",
-    "wire/legacy/warnings.py",
 }
 """The readers of what earlier releases have written. A module's name does not make it one."""
-
-FALLBACKS = {
-    "console/pages/editor/version_pages.py": {"complete_config_change"},
-    "console/pages/node_query_pages.py": {"strip_placement_choice"},
-    "console/pages/timeline_events.py": {"CAUSE_MS", "complete_report"},
-    "ledger/incidents.py": {"complete_report"},
-}
-"""All that other modules take from ledger/legacy. Give an event a field instead of extending this."""
 
 
 @pytest.fixture(scope="module")
@@ -57,19 +42,6 @@ def sources() -> dict[str, str]:
         for file in files
         if "tests" not in file.parts and str(file) not in LEGACY
     }
-
-
-def test_no_further_module_reads_the_text_of_an_event(sources: dict[str, str]) -> None:
-    used = {
-        (path, alias.name)
-        for path, source in sources.items()
-        if "ledger.legacy" in source
-        for node in ast.walk(ast.parse(source))
-        if isinstance(node, ast.ImportFrom) and "ledger.legacy" in (node.module or "")
-        for alias in node.names
-    }
-    assert used
-    assert [(path, name) for path, name in used if name not in FALLBACKS.get(path, ())] == []
 
 
 def test_frozen_texts_gain_no_further_reader(sources: dict[str, str]) -> None:
@@ -83,10 +55,6 @@ def test_frozen_texts_gain_no_further_reader(sources: dict[str, str]) -> None:
         "ledger/line_fields.py",
         "node/control/caller_identity.py",
     }
-
-
-def test_no_current_message_has_the_words_that_are_reworded(sources: dict[str, str]) -> None:
-    assert [path for path, source in sources.items() if "is not running; its output is in" in source] == []
 
 
 @pytest.mark.parametrize("parser", ALLOWED)

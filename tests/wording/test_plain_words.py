@@ -12,7 +12,7 @@ from tests.wording.internal_names import find_internal_names
 from tests.wording.transcript import SCRIPTS, read_script
 
 from standfast.alerting.alerts import update_alerts
-from standfast.alerting.status_problems import assess_status
+from standfast.alerting.tests.assessment import assess_status
 from standfast.cli.config.plan import render_plan
 from standfast.cli.config.plan_summary import summarize_plan
 from standfast.cli.services.status_summary import render_summary

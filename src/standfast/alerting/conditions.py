@@ -11,8 +11,15 @@ from msgspec.structs import replace
 
 from standfast.wire.control.protocol import CloneStatus, NodeStatus, ServiceStatus, Status
 from standfast.wire.control.status_rows import describe_running_copies, group_instances
-from standfast.wire.health import IMPAIRING, Cause, CauseKind, FencingPhase, NodeCondition, ServiceCondition
-from standfast.wire.legacy.warnings import decode_warning
+from standfast.wire.health import (
+    IMPAIRING,
+    Cause,
+    CauseKind,
+    FencingPhase,
+    NodeCondition,
+    ServiceCondition,
+    decode_fields,
+)
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
 
 _BY_STATE = {
@@ -41,7 +48,7 @@ def add_conditions(status: Status) -> Status:
     """Return the status with the condition of each node and row, and without lost nodes among the running copies."""
     in_maintenance = list_nodes_in_maintenance(status)
     impairments = {
-        warning.node: decode_warning(warning, status.storage).problem
+        warning.node: decode_fields(warning.text, warning.fields).problem
         for warning in reversed(status.health)
         if warning.check in IMPAIRING
     }

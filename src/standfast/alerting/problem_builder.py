@@ -8,8 +8,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from standfast.wire.health import Place, Problem, ProblemKind, Remedy, Severity, WarningFields
-from standfast.wire.legacy.warnings import decode_fields
+from standfast.wire.health import Place, Problem, ProblemKind, Remedy, Severity, WarningFields, decode_fields
 
 NAMES_SHOWN = 4  # further names are counted
 
@@ -52,7 +51,7 @@ def build_warning(
 
 
 def build_remark_problem(service: str, text: str, fields: WarningFields | None) -> Problem:
-    """Return the problem for a node's warnings about a service. `fields` is None if an earlier release sent them."""
+    """Return the problem for a node's warnings about a service."""
     problem = build_warning(service, decode_fields(text, fields), topic="remark", page="services")
     return replace(problem, text=f"{service}: {text}")
 

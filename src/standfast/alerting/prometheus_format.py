@@ -35,7 +35,7 @@ CLUSTER_METRICS = {
 def build_cluster_samples(
     name: str, status: Status | None, *, seen_ms: int, problems: Sequence[Problem], nodes: Mapping[str, str]
 ) -> Iterator[Sample]:
-    """Yield the samples of CLUSTER_METRICS. `status` comes from `assess_status`, and `nodes` has the node states."""
+    """Yield the samples of CLUSTER_METRICS. `nodes` has the node states."""
     cluster = {"cluster": name}
     yield "standfast_cluster_quorate", cluster, status is not None and status.quorate
     yield "standfast_cluster_seen_seconds", cluster, seen_ms // 1000

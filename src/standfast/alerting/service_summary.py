@@ -75,15 +75,8 @@ class ServiceSummary(Struct, frozen=True, kw_only=True):
         return bool(self.copies)
 
 
-def summarize_services(status: Status, known: Iterable[str] = ()) -> list[ServiceSummary]:
-    """Return a row for each service in a status of any release, sorted by name.
-
-    Without quorum, all rows are unknown. An earlier release then sends no names, so those in `known` are used.
-    """
-    if status.problems is None:  # an earlier release; `standfast status` would otherwise start slowly
-        from standfast.alerting.status_problems import assess_status
-
-        status = assess_status(status)
+def summarize_services(status: Status) -> list[ServiceSummary]:
+    """Return a row for each service in a status, sorted by name. Without quorum, all rows are unknown."""
     bans: dict[str, list[Ban]] = {}
     for ban in list_bans(status.attributes):
         is_role = get_instance_kind(ban.service) is InstanceKind.PRIMARY
@@ -91,7 +84,7 @@ def summarize_services(status: Status, known: Iterable[str] = ()) -> list[Servic
             ban
         )
     if status.services is None:
-        names = sorted(status.unknown_services or known)
+        names = sorted(status.unknown_services)
         return [ServiceSummary(name=name, condition=ServiceCondition.UNKNOWN.value) for name in names]
     instances = group_instances(status.services)
     replicas = {

@@ -1,6 +1,6 @@
 """Computes the problems of a cluster from one node's status, merged by root cause.
 
-A node does this once and sends the result with its status. A client does it only for a node of an earlier release.
+A node does this once and sends the result with its status.
 
 Pure.
 """
@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from standfast.alerting.conditions import add_conditions
 from standfast.alerting.endpoint_problems import find_endpoint_problems
-from standfast.alerting.legacy_status import decode_legacy_status
 from standfast.alerting.node_problems import find_node_problems, find_unproven_fencing
 from standfast.alerting.problem_builder import (
     add_effects,
@@ -42,8 +41,8 @@ from standfast.wire.health import (
     Remedy,
     RemedyOperation,
     Severity,
+    decode_fields,
 )
-from standfast.wire.legacy.warnings import decode_warning
 from standfast.wire.node_maintenance import index_maintained_services
 from standfast.wire.remedy_names import rename_commands
 from standfast.wire.storage import DATA_KINDS, find_warning_item
@@ -54,16 +53,6 @@ FORGOTTEN_S = 4 * 3600  # maintenance or a freeze that lasts longer is no longer
 
 _VOTE_OVERRIDE_KEY = f"{ProblemKind.OVERRIDE}:{LOWERED_VOTES}"
 SHARED_SUBJECTS: dict[str, str] = {Check.CONFIG_STORAGE: RAM_ONLY, Check.QUORUM_DEVICE: "quorum device"}
-
-
-def assess_status(status: Status, fencing: FenceReport | None = None) -> Status:
-    """Return a status of any release with its problems and conditions.
-
-    `fencing` is needed only to find the missing and untested fence devices of an earlier release.
-    """
-    if status.problems is not None:
-        return status
-    return complete_status(*decode_legacy_status(status), fencing)
 
 
 def complete_status(
@@ -198,7 +187,7 @@ def _convert_health_warning(warning: HealthWarning, status: Status) -> Problem:
     severity = Severity.HINT if warning.check in ADVISORY else Severity.DANGER
     kind = ProblemKind.LINK if warning.check == Check.LINK else ProblemKind.WARNING
     about, page = SHARED_SUBJECTS.get(warning.check, f"{warning.node} {warning.check}"), "nodes"
-    fields = decode_warning(warning, status.storage)
+    fields = decode_fields(warning.text, warning.fields)
     if item := find_warning_item(status.storage, warning.node, fields):
         severity = Severity.DOWN if item.is_unusable and item.kind in DATA_KINDS else Severity.DANGER
         about, page, kind = item.title, "storage", ProblemKind.STORAGE

@@ -8,7 +8,6 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from standfast.alerting.status_problems import (
-    assess_status,
     describe_node_state,
     sort_problems_by_severity,
 )
@@ -16,7 +15,6 @@ from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.console.status_source import SILENT_MS, NodeObservation, choose_status_source
 from standfast.wire.control.fencing import FenceReport
 from standfast.wire.control.protocol import NodeStatus, Status
-from standfast.wire.control.status_rows import list_all_rows
 from standfast.wire.health import (
     Place,
     Problem,
@@ -48,7 +46,6 @@ def build_cluster_status_view(
     speaker = choose_status_source(heard, now_ms)
     status = None if speaker is None else speaker.status
     if status is not None:
-        status = _name_unknown_services(assess_status(status, fencing), last)
         status = status if _is_status_current(heard, now_ms) else _mark_services_unknown(status)
     by_name = {node.name: node for node in heard}
     # A node that was removed from cluster.conf is listed only while it is online or awaits fencing.
@@ -78,13 +75,6 @@ def build_cluster_status_view(
 def is_console_problem(key: str) -> bool:
     """Return True for the key of a problem with the console's own connections, which no node can report."""
     return key.partition(":")[0] == "console"
-
-
-def _name_unknown_services(status: Status, last: Status | None) -> Status:
-    """Add the names of the services, which an earlier release does not send without quorum."""
-    if status.services is not None or status.unknown_services or last is None:
-        return status
-    return replace(status, unknown_services=tuple(row.name for row in list_all_rows(last) if not row.service))
 
 
 def _mark_services_unknown(status: Status) -> Status:

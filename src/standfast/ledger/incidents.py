@@ -16,7 +16,7 @@ from standfast.conf.instances import get_configured_name
 from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence
 from standfast.ledger.crash_loops import STABLE_MS, merge_repeated_outages
-from standfast.ledger.legacy.report import complete_report
+from standfast.ledger.origins import complete_report
 from standfast.ledger.partial_periods import PartialPeriod
 from standfast.ledger.report import (
     Fencing,
@@ -104,7 +104,7 @@ class _Link(NamedTuple):
 
 
 def build_incidents(report: Report) -> list[Incident]:
-    """Return the incidents in a report of any release, oldest first. Each of its periods is in exactly one."""
+    """Return the incidents in a report, oldest first. Each of its periods is in exactly one."""
     report = complete_report(report)
     periods: list[_Period] = [*report.absences, *report.fencings, *report.blackouts, *report.storage]
     periods += (*report.outages, *report.degraded, *report.partial)

@@ -93,9 +93,7 @@ class Outage(Struct, frozen=True, kw_only=True):
     setback: str = ""  # the first failure during planned work, such as "its stop failed on vapp2"
     setback_event: str = ""  # that failure with the name of the service and the agent's message
     origin: str = ""  # of an unplanned outage: the node or service whose fault caused it
-    request: str | None = (
-        None  # the ID of the request that is the root cause, or ""; None from an earlier release
-    )
+    request: str = ""  # the ID of the request that is the root cause
     is_end_unknown: bool = False  # it may have ended unnoticed, and `ms` is the part that is known
     root_id: str = ""  # the ID of the event that is the root cause
     root_event: str = ""  # the name of that event
@@ -159,7 +157,6 @@ class OperatorAction(Struct, frozen=True, kw_only=True):
     previous: str = ""
     node: str = ""  # where the command ran
     is_config_change: bool = False  # the report also has it as a configuration change
-    # Earlier releases send none of the following; see legacy/report.py.
     operation: str = ""  # `text` in the words of today's commands
     user: str = ""  # with `origin`, the parts of `operator`
     origin: str = ""
@@ -191,7 +188,6 @@ class NewConfig(Struct, frozen=True, kw_only=True):
     operator: str
     changes: str = ""
     node: str = ""  # where the command ran
-    # Earlier releases send none of the following; see legacy/report.py.
     version: int = 0
     caller: str = ""  # with `command`, the parts of `operator`
     command: str = ""
@@ -232,8 +228,8 @@ class Report(Struct, frozen=True, kw_only=True):
     renames: tuple[Rename, ...] = ()
     partial: tuple[PartialPeriod, ...] = ()
     overlaps: tuple[Overlap, ...] = ()
-    # Since when this node has been cut off from the cluster; 0 if it is not, and None from an earlier release.
-    unknown_since_ms: int | None = None
+    # Since when this node has been cut off from the cluster; 0 if it is not.
+    unknown_since_ms: int = 0
 
 
 _LOCK_LOSSES = frozenset({"lock.lost", "lock.killed"})
@@ -305,7 +301,6 @@ def build_report(lines: Sequence[LedgerLine], since_ms: int, until_ms: int, serv
             for overlap in find_overlaps(lines)
             if _is_in_range(overlap, since_ms, until_ms) and is_selected(overlap.service, service)
         ),
-        unknown_since_ms=0,
         lost_locks=tuple(
             Step(line.at_ms, describe_event(line)) for line in recent if line.event in _LOCK_LOSSES
         ),

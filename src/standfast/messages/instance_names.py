@@ -6,7 +6,6 @@ from collections.abc import Callable
 from standfast.conf.instances import get_configured_name, get_copy_node, is_primary
 from standfast.ids import ServiceName
 from standfast.messages.agent_call_line import shorten_agent_calls
-from standfast.messages.legacy_crashes import reword_crashes
 
 _COMMAND = r"\b(?:standfast|clusvcadm) [^;,)\n]*"
 _COPY_WITH_NODE = r"copy:(?P<clone>[\w.-]+)@(?P<node>[\w.-]+)(?= (?:\w+ ){0,4}on (?P=node)\b)"
@@ -58,7 +57,7 @@ def is_named_in(name: str, text: str) -> bool:
 
 def render_message(text: str, label: Callable[[str], str]) -> str:
     """Return a message as terminals, pages and alerts show it, with `label` applied to each internal name."""
-    return replace_instance_names(reword_crashes(shorten_agent_calls(text)), label)
+    return replace_instance_names(shorten_agent_calls(text), label)
 
 
 def shorten_names(text: str) -> str:

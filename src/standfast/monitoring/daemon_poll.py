@@ -8,7 +8,6 @@ from contextlib import suppress
 
 from msgspec import Struct
 
-from standfast.alerting.status_problems import assess_status
 from standfast.disclosure.public_answers import make_answer_public
 from standfast.disclosure.public_status import make_status_public
 from standfast.errors import UnreachableError
@@ -62,7 +61,7 @@ def poll_daemon[T](ask: DaemonRequestSender, *, sends_alerts: bool = False) -> P
     return PollResult(
         daemon=Daemon.RUNNING,
         took_s=took_s,
-        status=make_status_public(assess_status(status, fencing)),
+        status=make_status_public(status),
         monitoring=more(GetMonitoring(sends_alerts), Monitoring),
         report=more(GetDaemon(), DaemonReport),
         fencing=fencing,

@@ -12,7 +12,7 @@ from standfast.alerting.prometheus_format import (
     build_cluster_samples,
     render_exposition,
 )
-from standfast.alerting.status_problems import assess_status, describe_node_state
+from standfast.alerting.status_problems import describe_node_state
 from standfast.conf.syntax.attribute_syntax import parse_number
 from standfast.monitoring.daemon_poll import PollResult, get_local_node_name
 from standfast.monitoring.history_metrics import (
@@ -108,7 +108,7 @@ def _build_samples(look: PollResult, past: HistoryStatistics | None, now_ms: int
     yield "standfast_daemon_answer_seconds", {}, round(look.took_s, 4)
     if look.status is None:
         return
-    status = assess_status(look.status, look.fencing)
+    status = look.status
     cluster = {"cluster": status.cluster}
     if look.report is not None:
         about = {

@@ -22,7 +22,6 @@ from standfast.alerting.events import (
     track_reported_outages,
 )
 from standfast.alerting.problem_text import describe_remedy
-from standfast.alerting.status_problems import assess_status
 from standfast.conf.instances import get_configured_name, is_copy, is_primary
 from standfast.ids import ServiceName
 from standfast.ledger.causes import trace_causes
@@ -127,7 +126,6 @@ def update_alert_state(
         known, peers=tuple(node.name for node in status.nodes if _can_report_absence(node, known))
     )
     # Each node alerts about its own links, per peer.
-    status = assess_status(status, look.fencing)
     found = status.problems or ()
     problems = tuple(_append_remedy_text(problem) for problem in found if problem.kind != ProblemKind.LINK)
     occurrences = _reopen_unrecovered(occurrences, status)

@@ -8,7 +8,6 @@ from collections.abc import Iterator, Sequence
 from msgspec import Struct
 
 from standfast.alerting.conditions import is_started
-from standfast.alerting.status_problems import assess_status
 from standfast.conf.instances import get_configured_name
 from standfast.monitoring.daemon_poll import PollResult
 from standfast.wire.control.protocol import NodeStatus, ServiceStatus, Status
@@ -96,9 +95,7 @@ def _get_node_status_code(node: NodeStatus, *, quorate: bool) -> int:
 def _list_services(look: PollResult) -> list[_Service]:
     """List the configured services. Without quorum none of them is running."""
     known = (
-        {}
-        if look.status is None
-        else {row.name: row for row in list_all_rows(assess_status(look.status)) if not row.idle}
+        {} if look.status is None else {row.name: row for row in list_all_rows(look.status) if not row.idle}
     )
     configured = () if look.monitoring is None else look.monitoring.services
     modes = {service.name: "automatic" if service.autostart else "manual" for service in configured}

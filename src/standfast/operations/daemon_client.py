@@ -7,7 +7,7 @@ from typing import Protocol
 from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.control_client import send_daemon_request
 from standfast.wire.control.protocol import Acknowledged, Answer, Call, Failure, GetStatus, Status
-from standfast.wire.legacy.warnings import decode_fields
+from standfast.wire.health import decode_fields
 from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 
 ANSWER_S_MAX = 60.0  # longest wait for a status or a plan

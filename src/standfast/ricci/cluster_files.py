@@ -1,34 +1,17 @@
-"""The calls by which a console reads a node's files, and by which earlier consoles install and remove them."""
+"""The call by which a console reads a node's cluster.conf and key."""
 
-import os
-from base64 import b64decode, b64encode
+from base64 import b64encode
 from pathlib import Path
 
 from standfast.conf.load import load
-from standfast.errors import ConfError, RefusedError
+from standfast.errors import RefusedError
 from standfast.linux.files import read_file
 from standfast.node.corosync.corosync_process import KEY_BYTES_MOST
 from standfast.node.files.conf_versions import read_archived_config
 from standfast.node.files.node_paths import NodePaths
 from standfast.steps.key_file import find_key_path, looks_like_key
-from standfast.steps.node_files import install_files
-from standfast.wire.management.ricci import ClusterFiles, FoundCluster, Right
+from standfast.wire.management.ricci import ClusterFiles, Right
 from standfast.wire.paths import paths_under
-from standfast.wire.steps.node_steps import InstallFiles, NodeFiles
-
-
-def install_cluster_files(place: NodePaths, call: FoundCluster) -> None:
-    """Run the step InstallFiles on a machine without a cluster.conf. Raises StandfastError, OSError."""
-    if os.path.lexists(place.cluster_conf):
-        text = f"{place.cluster_conf} already exists; remove this node from its current cluster first"
-        raise RefusedError(text, code="ricci-has-cluster")
-    if (loaded := load(place.cluster_conf.name, call.cluster_conf.encode())).cluster is None:
-        raise ConfError("\n".join(loaded.lines), code="conf-invalid")
-    try:
-        key = b64decode(call.key, validate=True)
-    except ValueError:
-        key = b""
-    install_files(place, InstallFiles(NodeFiles(conf=call.cluster_conf, key=key)))
 
 
 def read_files(place: NodePaths, rights: frozenset[Right], version: int | None = None) -> ClusterFiles:

@@ -12,7 +12,7 @@ from msgspec import Struct
 from standfast.decoding import UnreadableError
 from standfast.errors import StandfastError
 from standfast.node.files.node_paths import NodePaths
-from standfast.ricci.cluster_files import install_cluster_files, read_files
+from standfast.ricci.cluster_files import read_files
 from standfast.ricci.commands import CommandRunner, Requester
 from standfast.ricci.connection import Client, Connection
 from standfast.ricci.consoles import TrustedConsoles
@@ -20,7 +20,6 @@ from standfast.ricci.pairing_code import ActivePairingCode, PairingVerifier
 from standfast.ricci.tls import NotTlsError
 from standfast.ricci.watch import NodeStatusWatcher
 from standfast.steps.local_node import LocalNode
-from standfast.steps.node_files import remove_files
 from standfast.wire.control.protocol import Acknowledged, Failure
 from standfast.wire.management import ricci
 from standfast.wire.management.pairing import compute_console_proof, compute_node_proof, is_valid_proof
@@ -109,8 +108,8 @@ class Session:
                 await self._run_command(call)
             case ricci.InterruptCommand():
                 pass  # its command has ended meanwhile
-            case ricci.FoundCluster() | ricci.ReadFiles() | ricci.DropCluster():
-                await self._send_answer(await asyncio.to_thread(self._handle_cluster_files_call, call))
+            case ricci.ReadFiles():
+                await self._send_answer(await asyncio.to_thread(self._read_cluster_files, call))
             case _:
                 assert_never(call)
         return True
@@ -167,35 +166,16 @@ class Session:
         finally:
             running.detach_client()
 
-    def _handle_cluster_files_call(
-        self, call: ricci.FoundCluster | ricci.ReadFiles | ricci.DropCluster
-    ) -> ricci.Answer:
-        """Install, read or remove the cluster files."""
-        agent = self._agent
-        name = type(call).__name__
-        fields = {"call": name, "user": call.user, "host": call.host, "console": self._client.address}
+    def _read_cluster_files(self, call: ricci.ReadFiles) -> ricci.Answer:
         try:
-            if isinstance(call, ricci.ReadFiles):
-                found = read_files(agent.place, call.rights, call.version)
-                logger.info("files.read", extra=fields)
-                return found
-            if ricci.Right.MEMBERSHIP not in call.rights:
-                text = f'{call.user or "this user"} lacks the "{ricci.Right.MEMBERSHIP}" permission'
-                return Failure(code="ricci-right", text=text)
-            if isinstance(call, ricci.DropCluster):
-                remove_files(agent.place)
-                logger.info("cluster.dropped", extra=fields)
-                return Acknowledged("this node no longer belongs to a cluster")
-            install_cluster_files(agent.place, call)
+            found = read_files(self._agent.place, call.rights, call.version)
         except StandfastError as failure:
             return Failure(code=failure.code, text=str(failure))
         except OSError as failure:
-            text = f"{failure.filename}: {failure.strerror or failure}; nothing was changed"
-            return Failure(code="ricci-files", text=text)
-        logger.info("cluster.founded", extra=fields)
-        return Acknowledged(
-            f"this node belongs to cluster {agent.own().cluster} now; start it with: standfast node start"
-        )
+            return Failure(code="ricci-files", text=f"{failure.filename}: {failure.strerror or failure}")
+        fields = {"call": "ReadFiles", "user": call.user, "host": call.host, "console": self._client.address}
+        logger.info("files.read", extra=fields)
+        return found
 
     async def _run_while_connected(
         self, work: Callable[[], Awaitable[None]], interrupt: Callable[[], None] = lambda: None

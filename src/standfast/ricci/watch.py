@@ -1,6 +1,6 @@
 """Monitors the local node while any console is subscribed. All consoles share one watcher.
 
-The daemon reports each change through AwaitStatus. Daemons of earlier releases are polled every second.
+The daemon reports each change through AwaitStatus.
 """
 
 import asyncio
@@ -19,14 +19,13 @@ from standfast.node.files.node_paths import build_node_paths
 from standfast.operations.status_incidents import IncidentReader, is_service_fault
 from standfast.ricci.daemon import ask_daemon
 from standfast.steps.local_node import LocalNode
-from standfast.wire.control.protocol import AwaitStatus, Call, Failure, GetStatus, Status, StatusUpdate
+from standfast.wire.control.protocol import AwaitStatus, Failure, Status, StatusUpdate
 from standfast.wire.management.machine_load import MachineLoad
 from standfast.wire.management.ricci import HEARTBEAT_S, Daemon, NodeReport
 from standfast.wire.steps.node_steps import ALERTS_FILE
 
 WITHIN_S = 2.0  # the daemon responds at least this often
 SILENT_S = 3.0  # further delay after which the daemon counts as unresponsive
-OLD_S = 60.0  # how long an older daemon is polled before AwaitStatus is tried again
 PAUSE_S = 1.0  # polling interval when there are no change notifications
 INCIDENTS_S = 0.1  # longest delay of a report for reading the event log; a later one has the result
 BEAT_S = 0.75 * HEARTBEAT_S  # so that it comes in time
@@ -49,7 +48,6 @@ class NodeStatusWatcher:
         self._report: NodeReport | None = None
         self._changes = 0
         self._mark = ""  # identifies the last status received
-        self._old_until_s = 0.0  # until then, assume that the daemon does not support AwaitStatus
 
     async def run(self) -> None:
         """Monitor the node whenever there are subscribers."""
@@ -86,17 +84,13 @@ class NodeStatusWatcher:
         """Check the node's state, then wait until it may have changed."""
         own = self._own()
         try:
-            if time.monotonic() < self._old_until_s:
-                await self._query_daemon(own, GetStatus(), SILENT_S)
-                await asyncio.sleep(PAUSE_S)
-            else:
-                await self._query_daemon(own, AwaitStatus(self._mark, WITHIN_S), WITHIN_S + SILENT_S)
+            await self._query_daemon(own)
         except TimeoutError, UnreachableError:
             self._mark = ""
             because = f"the daemon has not responded for {WITHIN_S + SILENT_S:g} s; check its log"
             await self._publish_report(_build_unavailable_report(own, Daemon.SILENT, because))
         except OSError:
-            self._mark, self._old_until_s = "", 0.0
+            self._mark = ""
             because = own.fault or (
                 "the daemon is not running" if own.cluster else "this node does not belong to a cluster"
             )
@@ -106,20 +100,14 @@ class NodeStatusWatcher:
             )
             await _await_directory_change(self._socket.parent, self._cluster_conf.parent)
 
-    async def _query_daemon(self, own: LocalNode, call: Call, within_s: float) -> None:
+    async def _query_daemon(self, own: LocalNode) -> None:
         """Query the daemon and publish its response. Errors of `ask_daemon` propagate."""
-        answer = await ask_daemon(self._socket, call, within_s)
+        answer = await ask_daemon(self._socket, AwaitStatus(self._mark, WITHIN_S), WITHIN_S + SILENT_S)
         if isinstance(answer, StatusUpdate):
             self._mark = answer.mark
             await self._publish_report(
                 _build_status_report(own, await self._add_incident_details(answer.status))
             )
-        elif isinstance(answer, Status):
-            await self._publish_report(_build_status_report(own, answer))
-        elif (
-            isinstance(answer, Failure) and answer.code == "call-unreadable" and isinstance(call, AwaitStatus)
-        ):
-            self._old_until_s = time.monotonic() + OLD_S
         else:
             text = (
                 answer.text

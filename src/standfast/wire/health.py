@@ -93,7 +93,7 @@ class HealthWarning(Struct, frozen=True, kw_only=True, omit_defaults=True):
     node: str
     check: str
     text: str
-    fields: WarningFields | None = None  # None if an earlier release reported or relayed it
+    fields: WarningFields | None = None
 
     @property
     def line(self) -> str:
@@ -358,6 +358,11 @@ def join_remedy(problem: str, remedy: str) -> str:
 def decode_agent_message(line: str) -> WarningFields:
     """Decode a warning or error of a built-in agent. Agents are processes, and write `PROBLEM` or `PROBLEM; REMEDY`."""
     return WarningFields(*split_remedy(line))
+
+
+def decode_fields(text: str, fields: WarningFields | None) -> WarningFields:
+    """Return the fields that come with a text, or else those of its layout, `PROBLEM` or `PROBLEM; REMEDY`."""
+    return WarningFields(*split_remedy(text)) if fields is None else fields
 
 
 def split_remedy(text: str) -> tuple[str, str]:

@@ -14,6 +14,8 @@ from pathlib import Path
 import pytest
 from tests.support.waiting import eventually
 
+from standfast.agents.catalogue import get_agent_module
+
 CAPTURE = Path(__file__).with_name("capture.py")
 RUN_S_MAX = 30
 
@@ -63,9 +65,7 @@ class Namespace:
         """Run one of our resource agents inside, as a program."""
         env = {f"OCF_RESKEY_{key}": value for key, value in parameters.items() if key.islower()}
         env |= {key: value for key, value in parameters.items() if not key.islower()}
-        return self.run(
-            sys.executable, "-m", f"standfast.agents.{name.replace('-', '_')}", operation, env=env
-        )
+        return self.run(sys.executable, "-m", get_agent_module(name), operation, env=env)
 
     @contextmanager
     def hearing(self, device: str, ethertype: int) -> Iterator[Iterator[bytes]]:

@@ -6,6 +6,7 @@ import sys
 import pytest
 from tests.contract.agents.fork_server import ForkServer, fork_server
 
+from standfast.agents.catalogue import get_agent_module
 from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.metadata import parse_metadata
 from standfast.wire.agent_calls import SERVED_FENCE_AGENTS, RunAgent
@@ -19,7 +20,12 @@ def program(
     name: str, *words: str, env: dict[str, str] | None = None, given: str = ""
 ) -> tuple[int, str, str]:
     ended = subprocess.run(
-        [sys.executable, "-m", f"standfast.agents.{name.replace('-', '_')}", *words],
+        [
+            sys.executable,
+            "-m",
+            f"standfast.agents.{name}" if name in FENCE_AGENTS else get_agent_module(name),
+            *words,
+        ],
         env=env or {},
         input=given,
         capture_output=True,

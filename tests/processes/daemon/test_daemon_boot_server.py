@@ -13,7 +13,6 @@ import pytest
 from tests.processes.daemon.rig import Node, Rig, rig
 from tests.support.waiting import eventually
 
-from standfast.alerting.status_problems import assess_status
 from standfast.boot.cluster_conf_nodes import read_configuration, write_configuration
 from standfast.boot.identity.identities import collect_node_files, is_stale, read_shared_contents
 from standfast.boot.settings_store import create_site
@@ -125,7 +124,7 @@ def run(node: Node, program: str, *words: str) -> subprocess.CompletedProcess[st
 def list_alerts(node: Node) -> list[str]:
     return [
         problem.about
-        for problem in assess_status(node.status()).problems or ()
+        for problem in node.status().problems or ()
         if "only in RAM" in problem.text
         for _node in problem.subjects
     ]

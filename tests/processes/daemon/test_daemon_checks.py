@@ -9,9 +9,6 @@ from pathlib import Path
 import pytest
 from tests.processes.daemon.rig import CALL_S_MAX, Node, Rig, rig
 
-from standfast.wire.control.config import CheckConfig
-from standfast.wire.control.protocol import Failure
-
 pytestmark = pytest.mark.lab
 
 AGENT = """#!/bin/sh
@@ -56,9 +53,3 @@ def test_update_warns_as_check_does(cluster: Rig, tmp_path: Path, start: str) ->
     done = run(node, "ccs_tool", "update", file)
     assert (done.returncode, done.stderr.splitlines()) == (0, warnings)
     assert done.stdout == "Config file updated from version 1 to 2\n\nUpdate complete.\n"
-
-
-def test_command_of_an_earlier_release_is_told_to_check_the_file_itself(cluster: Rig) -> None:
-    answer = cluster.nodes[0].ask(CheckConfig(cluster.conf(), "f"))
-    assert isinstance(answer, Failure)
-    assert "use: standfast config check" in answer.text

@@ -16,15 +16,13 @@ from tests.processes.ricci.remote_console import ALL, Link, open_tls
 from tests.support.waiting import eventually
 
 from standfast.ricci.server import STRANGERS_MAX
-from standfast.wire.control.protocol import Acknowledged, Failure
+from standfast.wire.control.protocol import Failure
 from standfast.wire.ledger import read_lines
 from standfast.wire.management.pairing import format_pairing_code
 from standfast.wire.management.ricci import (
     ClusterFiles,
     CommandExited,
     Daemon,
-    DropCluster,
-    FoundCluster,
     NodeReport,
     Output,
     Paired,
@@ -133,37 +131,20 @@ def test_fourth_wrong_code_ends_the_connection_and_locks_the_address() -> None:
             assert answer.code == "ricci-too-many-tries"
 
 
-def test_node_without_cluster_gets_its_first_files_whole_or_not_at_all() -> None:
+def test_key_is_read_only_with_the_membership_permission() -> None:
     with rig("vapp1") as cluster, agent(node := cluster.nodes[0]) as port:
         key = bytes(range(256))
-
-        def found(document: str, rights: frozenset[Right] = ALL) -> object:
-            console.say(
-                FoundCluster(cluster_conf=document, key=b64encode(key).decode(), user="anna", rights=rights)
-            )
-            return console.hear(object)
-
+        node.conf.parent.mkdir(parents=True, exist_ok=True)
+        node.conf.write_text(cluster.conf())
+        node.conf.with_name("authkey").write_bytes(key)
         with Link(cluster.folder / "console.pem", port) as console:
             console.pair(new_code(node))
-            refusals = [found(cluster.conf(), frozenset({Right.VIEW})), found("<cluster/>")]
-            assert [a.code for a in refusals if isinstance(a, Failure)] == ["ricci-right", "conf-invalid"]
-            assert not any((node.root / "etc").rglob("*.*"))
-            assert isinstance(found(cluster.conf()), Acknowledged)
-            assert node.conf.read_text() == cluster.conf()
-            assert node.conf.with_name("authkey").read_bytes() == key
-            again = found(cluster.conf(version=2))
-            assert isinstance(again, Failure)
-            assert again.code == "ricci-has-cluster"
-            assert node.conf.read_text() == cluster.conf()
             console.say(ReadFiles(user="anna", rights=ALL))
             assert console.hear(ClusterFiles) == ClusterFiles(
                 cluster_conf=cluster.conf(), key=b64encode(key).decode()
             )
             console.say(ReadFiles(user="anna", rights=frozenset({Right.CONFIG})))
             assert console.hear(ClusterFiles).key == ""
-            console.say(DropCluster(user="anna", rights=ALL))
-            console.hear(Acknowledged)
-            assert [file.name for file in node.conf.parent.iterdir()] == ["cluster.conf.old"]
 
 
 def test_who_is_not_paired_hears_a_greeting_and_nothing_else() -> None:

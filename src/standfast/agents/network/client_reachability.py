@@ -1,7 +1,6 @@
 """Probes whether clients can reach this node, by checking its link, its router and the peer on that network.
 
 The daemon runs it when one of two nodes misses the other.
-During an upgrade, a fork server of protocol 2 may import this file, so it can use only what that release's modules have.
 """
 
 import select
@@ -34,9 +33,8 @@ def main(given: TextIO, out: TextIO) -> int:
     """Answer one request. Results that cannot be determined are left unknown."""
     request = from_json(given.read(BYTES_MAX).encode(), LookAround, bytes_max=BYTES_MAX)
     try:
-        # This is a NetworkProbe, a record that earlier releases lack.
         seen = to_builtins(probe_reachability(request)) | {"networks": _list_own_networks(request.services)}
-        if listen_ms := getattr(request, "listen_ms", 0):  # the records of earlier releases lack it
+        if listen_ms := request.listen_ms:
             seen["is_silent"] = _is_silent(
                 _find_service_interfaces(interfaces(), request.services), listen_ms
             )
@@ -150,9 +148,7 @@ def _probe_addresses(wanted: tuple[tuple[Interface, Address], ...]) -> dict[Addr
     def ask(interface: Interface, address: Address) -> None:
         try:
             with link_of(interface, address) as link:
-                # The modules of earlier releases have only the latter.
-                find_holder = getattr(link, "find_holder" if hasattr(link, "find_holder") else "claimant")
-                answers = (find_holder() for _ in range(ROUNDS))
+                answers = (link.find_holder() for _ in range(ROUNDS))
                 found[address] = next((answer for answer in answers if answer), "")
         except OperationError:
             return

@@ -117,7 +117,7 @@ class NodeBoot(Struct, frozen=True, kw_only=True):
     took_s: float  # from its power-on to this stage
     image: int  # that it has booted, 0 for none
     next_image: int  # that it boots next
-    condition: str = ""  # a BootCondition; "" from an earlier release
+    condition: str = ""  # a BootCondition
     rollback: str = ""  # the commands that return to the earlier image, if the selected one may be broken
 
 
@@ -198,7 +198,7 @@ def list_recommended_actions(status: BootStatus) -> tuple[str, ...]:
             f"Not in cluster.conf: {', '.join(removed)}. Remove them here too: "
             f"standfast boot node remove {' '.join(removed)}"
         )
-    never = [line.name for line in lines if get_condition(line) == BootCondition.NEW and line.next_image]
+    never = [line.name for line in lines if line.condition == BootCondition.NEW and line.next_image]
     if never:
         actions.append(
             f"Never booted from this server: {', '.join(never)}. If they are off, run: "
@@ -206,9 +206,7 @@ def list_recommended_actions(status: BootStatus) -> tuple[str, ...]:
         )
     suspect = {line.next_image for line in lines if line.rollback}
     members = (
-        line
-        for line in lines
-        if get_condition(line) == BootCondition.MEMBER and line.next_image not in suspect
+        line for line in lines if line.condition == BootCondition.MEMBER and line.next_image not in suspect
     )
     if outdated := [
         line.name for line in members if line.next_image and line.image not in {0, line.next_image}
@@ -222,12 +220,6 @@ def list_recommended_actions(status: BootStatus) -> tuple[str, ...]:
             f"node add NAME --mac {unknown[0]}"
         )
     return tuple(actions)
-
-
-def get_condition(line: NodeBoot) -> str:
-    """Return a node's condition. A boot server of an earlier release sends only the last stage."""
-    by_stage = {"": BootCondition.NEW, JOINED: BootCondition.MEMBER, FAILED: BootCondition.FAILED}
-    return line.condition or by_stage.get(line.stage, BootCondition.BOOTING)
 
 
 def format_rollback_command(site: Site, node: BootNode, image: int) -> str:

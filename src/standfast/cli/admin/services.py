@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 from msgspec import Struct, to_builtins
 
 from standfast.alerting.service_summary import summarize_services
-from standfast.alerting.status_problems import assess_status
 from standfast.cli.admin.arguments import (
     EDIT_OPTIONS,
     LIST_OPTIONS,
@@ -190,8 +189,7 @@ def _list_services(args: Invocation) -> int:
                 get_configured_name(service_status.name).removeprefix("service:"), []
             ).append(service_status)
         conditions = {
-            service.name.removeprefix("service:"): service.condition
-            for service in summarize_services(assess_status(status))
+            service.name.removeprefix("service:"): service.condition for service in summarize_services(status)
         }
     summaries = [
         ServiceSummary(

@@ -51,7 +51,7 @@ class StoredVersionInfo(Struct, frozen=True, kw_only=True):
     version: int
     since_s: int
     changes: tuple[str, ...]
-    summary: tuple[str, ...] = ()  # `changes` in the words of the commands; earlier releases have none
+    summary: tuple[str, ...] = ()  # `changes` in the words of the commands
 
 
 def get_config_paths(environ: Mapping[str, str]) -> ConfigPaths:

@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from msgspec import Struct
 
 from standfast.alerting.problem_text import describe_remedy, summarize_problem
-from standfast.alerting.status_problems import assess_status
 from standfast.cli.doctor.boot_server import BootServerStatus, check_boot_server
 from standfast.cli.doctor.findings import Finding, Grade
 from standfast.cli.doctor.machine_checks import MachineFacts, check_machine_facts
@@ -31,8 +30,7 @@ from standfast.this_machine.watchdog_module import MODULE_VARIABLE
 from standfast.wire.control.daemon import DaemonReport
 from standfast.wire.control.fencing import FenceReport
 from standfast.wire.control.protocol import Status
-from standfast.wire.health import Check, ProblemKind, Severity
-from standfast.wire.legacy.warnings import decode_warning
+from standfast.wire.health import Check, ProblemKind, Severity, decode_fields
 from standfast.wire.storage import find_warning_item
 
 COROSYNC_MAJOR = "3"
@@ -160,7 +158,7 @@ def convert_health_warnings(status: Status) -> Iterator[Finding]:
         if warning.check == Check.START_AT_BOOT:
             continue  # it may be intended, so it changes the exit status only on its own node: check_start_at_boot
         if not (is_local and warning.check in _CHECKED_DIRECTLY):
-            fields = decode_warning(warning, status.storage)
+            fields = decode_fields(warning.text, warning.fields)
             what = fields.problem if is_local else f"{warning.node}: {fields.problem}"
             item = find_warning_item(status.storage, warning.node, fields)
             is_serious = warning.check in _ERRORS or (item is not None and item.is_unusable)
@@ -266,7 +264,7 @@ def check_daemon(facts: NodeFacts) -> Iterator[Finding]:
         yield Finding(Grade.WARNING, "daemon", f"not synchronized{standing}", remedy)
     else:
         yield Finding(Grade.OK, "daemon", f"running and quorate{standing}")
-    for problem in assess_status(status).problems or ():
+    for problem in status.problems or ():
         is_urgent = problem.severity is not Severity.HINT
         # Missing devices have a check of their own, which also works without a daemon.
         if problem.place.page == "fencing" and is_urgent and problem.kind != ProblemKind.FENCE_DEVICE_MISSING:

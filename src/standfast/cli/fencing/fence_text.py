@@ -15,7 +15,6 @@ from standfast.wire.control.fencing import (
     Result,
     VictimReport,
 )
-from standfast.wire.reason_encoding import parse_legacy_text
 from standfast.wire.reasons import ReasonCode
 
 DAY_S = 24 * 3600
@@ -147,15 +146,13 @@ def is_fencing_ready(report: FenceReport, victim: str | None) -> bool:
 
 def is_late_join(record: FenceRecord) -> bool:
     """Return True if a node only joined later than the others at cluster startup, before its fencing was due."""
-    code = record.reason_code or parse_legacy_text(record.reason).code.name
     is_spared = record.how == "member" and not record.attempts and not record.last_failure
-    return is_spared and code == ReasonCode.ABSENT_AT_STARTUP.name
+    return is_spared and record.reason_code == ReasonCode.ABSENT_AT_STARTUP.name
 
 
 def is_last_contact_detection_time(of: FenceRecord | VictimReport) -> bool:
     """Return True if `heard_s` is when the node's silence was detected, which is later than when it began."""
-    code = of.reason_code or parse_legacy_text(of.reason).code.name
-    return code == ReasonCode.UNRESPONSIVE.name and of.heard_s >= of.since_s > 0
+    return of.reason_code == ReasonCode.UNRESPONSIVE.name and of.heard_s >= of.since_s > 0
 
 
 def _describe_cause(of: FenceRecord | VictimReport) -> tuple[str, str]:

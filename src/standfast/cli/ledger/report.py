@@ -7,7 +7,6 @@ from msgspec import Struct, json, to_builtins
 from msgspec.structs import replace
 
 from standfast.alerting.problem_text import describe_remedy, summarize_problem
-from standfast.alerting.status_problems import assess_status
 from standfast.cli.ledger import incident_report, summary_sections
 from standfast.cli.ledger.incident_report import ReportFilter, encode_incident, wrap_entry
 from standfast.cli.ledger.query_context import QueryContext, QueryError, make_query_context
@@ -55,7 +54,6 @@ from standfast.wire.bans import list_bans
 from standfast.wire.control.protocol import Status
 from standfast.wire.control.status_rows import list_all_rows
 from standfast.wire.ledger import Gap, LedgerLine
-from standfast.wire.legacy.warnings import decode_worry_subjects
 lazy from standfast.cli.ledger.report_html import render_html
 
 PROGRAM = "standfast report"
@@ -251,7 +249,7 @@ def build_report_document(
 def _list_current_problems(status: Status, service: str) -> list[str]:
     """Return the current problems. With `service`, those of other services are left out."""
     others = {row.name for row in list_all_rows(status) if not is_selected(row.name, service)}
-    worries = zip(status.worries, decode_worry_subjects(status), strict=False)
+    worries = zip(status.worries, status.worry_subjects or (), strict=False)
     shown = replace(
         status,
         services=tuple(
@@ -267,7 +265,7 @@ def _summarize_current_problems(status: Status, service: str) -> list[str]:
     name = service and get_configured_name(ServiceName(service))
     return [
         "; next step: ".join(filter(None, (summarize_problem(problem), describe_remedy(problem))))
-        for problem in assess_status(status).problems or ()
+        for problem in status.problems or ()
         if not name or problem.place.page != "services" or name in (*problem.subjects, *problem.affected)
     ] + [
         f"{ban.service} is banned from {ban.node}{f' until {format_local_time(ban.until_s * 1000)}' if ban.until_s else ''}"

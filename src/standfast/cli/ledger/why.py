@@ -10,7 +10,6 @@ from msgspec import Struct, json
 from msgspec.structs import replace
 
 from standfast.alerting.conditions import is_on_probation
-from standfast.alerting.status_problems import assess_status
 from standfast.cli.ledger import why_incidents
 from standfast.cli.ledger.history import render_history
 from standfast.cli.ledger.query_context import (
@@ -113,7 +112,7 @@ class ServiceExplanation(Struct, frozen=True, kw_only=True):
     notes: tuple[str, ...]
     instances: dict[str, str] = {}  # for a clone: a sentence about each primary and copy
     times: dict[str, int] = {}  # Unix milliseconds of the local times in the sentences
-    # The parts of `sentence`, for a page that lays them out. Earlier releases have none.
+    # The parts of `sentence`, for a page that lays them out.
     since_ms: int | None = None  # when the service entered its state
     cause: str = ""  # the root cause in one clause
     request: CausingRequest | None = None
@@ -221,7 +220,7 @@ def summarize_services(known: FactsAtTime) -> dict[str, str]:
             s.name: _describe_current_location(
                 s, get_logged_state_if_current(s, locate_service(lines, s.name)), known
             )
-            for s in assess_status(known.status).services or ()
+            for s in known.status.services or ()
         }
     stood = (locate_service(lines, name) for name in known.services)
     last = {line.subject: line.event for line in lines if line.event.startswith("service.")}
@@ -234,9 +233,7 @@ def summarize_services(known: FactsAtTime) -> dict[str, str]:
 
 def _merge_clones(sentences: Mapping[str, str], status: control.Status | None) -> list[str]:
     """Return the sentences with one for each clone in the status, in place of those for its copies and primaries."""
-    clones = {
-        clone.name: _describe_clone(clone) for clone in (assess_status(status).clones if status else ())
-    }
+    clones = {clone.name: _describe_clone(clone) for clone in (status.clones if status else ())}
     merged = (clones.get(get_configured_name(ServiceName(name)), text) for name, text in sentences.items())
     return list(dict.fromkeys(merged))
 
@@ -257,7 +254,7 @@ def _get_answer_ms(known: FactsAtTime, then: ServiceLocation) -> int:
 def explain_service(ask: DaemonRequestSender, known: FactsAtTime, name: str) -> ServiceExplanation:
     """Return the answer for one service. Raises QueryError where this node does not know."""
     then = locate_service(exclude_discarded_events(known.lines), name)
-    status = known.status and assess_status(known.status)
+    status = known.status
     service = next((s for s in (status.services or () if status else ()) if s.name == name), None)
     if service is not None:
         if status and service.state == "stopping" and not service.remark:  # only its own node fills that in
@@ -330,7 +327,7 @@ def explain_clone(
     found = explain_service(ask, known, next(iter(own), name))
     if is_copy(found.service.name):
         found = replace(found, causes=(), steps=(), not_on=(), since_ms=None, cause="", request=None)
-    status = known.status and assess_status(known.status)
+    status = known.status
     clone = next((clone for clone in (status.clones if status else ()) if clone.name == name), None)
     if clone is None:
         sentence = f"the instances of {name} at {format_local_time(found.at_ms)}:"
@@ -515,7 +512,7 @@ def _explain_other_nodes(
         return tuple(replace(place, because=_add_placement_reason(place, then)) for place in places)
     if then is None:
         return ()
-    return tuple(  # the daemon is of an older release
+    return tuple(  # the daemon has not answered
         AlternativeNode(
             node.name, _format_dated_placement_reason(then, explain_not_on_node(known.lines, then, node.name))
         )

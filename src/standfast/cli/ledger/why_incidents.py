@@ -3,7 +3,6 @@
 import shutil
 from collections.abc import Mapping, Sequence
 
-from standfast.alerting.status_problems import assess_status
 from standfast.cli.ledger.query_context import DeletedServiceError, FactsAtTime, QueryContext
 from standfast.cli.ledger.why_text import IncidentLog, InstanceFacts, render_all_services, render_service
 from standfast.command_line.declaration import Invocation, Option
@@ -62,7 +61,7 @@ def explain_instances(
 ) -> str:
     """Return the answer for a service, or for the instances of a clone."""
     instances, log = _load_instances(here, known, names)
-    status = known.status and add_incident_details(assess_status(known.status), log.incidents)
+    status = known.status and add_incident_details(known.status, log.incidents)
     return render_service(instances, others, status, log)
 
 
@@ -103,10 +102,7 @@ def read_last_definition(environ: Mapping[str, str], deletion: DeletedServiceErr
 def _load_instances(
     here: QueryContext, known: FactsAtTime, names: Sequence[str]
 ) -> tuple[list[InstanceFacts], IncidentLog]:
-    rows = {
-        str(service.name): service
-        for service in (assess_status(known.status).services if known.status else None) or ()
-    }
+    rows = {str(service.name): service for service in (known.status.services if known.status else None) or ()}
     instances, lines = [], exclude_discarded_events(known.lines)
     for name in names:
         row, location = rows.get(name), locate_service(lines, name)

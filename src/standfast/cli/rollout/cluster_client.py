@@ -14,7 +14,7 @@ from standfast.wire.control.protocol import Answer, DrainNode, Failure, GetStatu
 from standfast.wire.control.rollout import GetRollout, RolloutCall, RolloutOrder, RolloutStatus
 
 ANSWER_S_MAX = 60.0  # the plan of a cluster with thousands of services takes a while
-_PERMANENT_CODES = frozenset({"permission-denied", "rollout-order", "rollout-release", "node-unknown"})
+_PERMANENT_CODES = frozenset({"permission-denied", "rollout-order", "node-unknown"})
 
 
 class ClusterClient:
@@ -103,9 +103,8 @@ class ClusterClient:
 
 
 def _make_refusal_error(answer: Answer) -> StandfastError:
-    if not isinstance(answer, Failure) or answer.code == "call-unreadable":
-        text = "this node's daemon still runs an earlier release; run: standfast node restart-daemon"
-        return StandfastError(text, code="rollout-release")
+    if not isinstance(answer, Failure):
+        return StandfastError("unexpected response from the daemon; restart it", code="not-our-protocol")
     return (StandfastError if answer.code in _PERMANENT_CODES else UnreachableError)(
         answer.text, code=answer.code
     )

@@ -147,9 +147,4 @@ def _describe_pending_work(forecasts: Forecasts) -> Iterator[str]:
 
 
 def _describe_refusal(answer: object) -> str:
-    if isinstance(answer, Failure) and answer.code != "call-unreadable":
-        return answer.text
-    return (
-        "this node's daemon runs an older release without forecasts; after upgrading, run: standfast "
-        "node restart-daemon"
-    )
+    return answer.text if isinstance(answer, Failure) else "unexpected response from the daemon; restart it"

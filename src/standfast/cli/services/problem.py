@@ -4,7 +4,6 @@ import shlex
 
 from msgspec import json
 
-from standfast.alerting.status_problems import assess_status
 from standfast.cli.services.operation_runner import CHANGE_NOTHING, run_operation
 from standfast.cli.times import format_local_time, parse_lifetime_s
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
@@ -32,7 +31,7 @@ def _parse_reason(text: str) -> str:
 @Command(f"{PROGRAM} list", JSON)
 def _list_problems(args: Invocation) -> int:
     status = extract_status(make_daemon_client(args.environ)(GetStatus(), timeout_s=ANSWER_S_MAX))
-    problems, stored = assess_status(status).problems or (), list_acknowledgements(status.attributes)
+    problems, stored = status.problems or (), list_acknowledgements(status.attributes)
     if args.json:
         args.print_line(json.encode({"problems": problems, "acknowledgements": stored}).decode())
         return 0

@@ -31,7 +31,6 @@ from standfast.wire.node_maintenance import index_maintained_services, list_node
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.storage_overview import list_storage_states
 lazy from standfast.alerting import replica_problems
-lazy from standfast.alerting.status_problems import assess_status
 lazy from standfast.cli.services.status_problem import render_problem
 lazy from standfast.cli.services.status_summary import render_summary
 lazy from standfast.cli.services.status_watch import has_escape_sequences, watch_status
@@ -184,8 +183,6 @@ def main(
     status = clustat.main(argv, ask_once, out, err, screen)
     if status == 0:
         answer = parse_status(lines[-1])
-        if answer.problems is None:  # an earlier release
-            answer = assess_status(answer)
         details = (
             render_clones_and_attributes(answer)
             + render_storage_summary(answer)
@@ -330,7 +327,6 @@ def _list_service_notes(service: ServiceStatus, time_s: int) -> list[str]:
         start = (
             f"{'enable it with' if lifetime else 'it is not started until'}: standfast service enable {name}"
         )
-        has_remedy = "clusvcadm" in because if service.has_remedy is None else service.has_remedy
-        parts = (because, lifetime and f"it is disabled {lifetime}", "" if has_remedy else start)
+        parts = (because, lifetime and f"it is disabled {lifetime}", "" if service.has_remedy else start)
         because = "; ".join(part for part in parts if part)
     return [*notes, because] if because else notes

@@ -15,7 +15,6 @@ from standfast.alerting.service_summary import (
     ServiceSummary,
     summarize_services,
 )
-from standfast.alerting.status_problems import assess_status
 from standfast.cli.services.status_problem import format_short_time, render_problem
 from standfast.cli.services.status_verdict import (
     BOLD,
@@ -56,8 +55,7 @@ _ROUTINE_REPLICA_STATES = frozenset({ReplicaState.PRIMARY, ReplicaState.STREAMIN
 
 
 def render_summary(status: Status, style: SummaryStyle) -> str:
-    """Return the summary of a status of any release. Raises StandfastError if `style` names an unknown service."""
-    status = assess_status(status)
+    """Return the summary of a status. Raises StandfastError if `style` names an unknown service."""
     if style.services and status.services is not None:
         return _render_selected_services(status, style)
     services, problems = summarize_services(status), status.problems or ()

@@ -24,7 +24,6 @@ from standfast.wire.storage import Condition, StorageKind
 lazy from standfast.alerting.conditions import is_caused_by, is_on_probation, is_started
 lazy from standfast.alerting.problem_builder import format_names
 lazy from standfast.alerting.service_problems import needs_attention
-lazy from standfast.alerting.status_problems import assess_status
 lazy from standfast.alerting.verdict import list_outages
 lazy from standfast.cli.service_state import qualify_service_name
 lazy from standfast.operations.services.selection import SETTLED, require_services, select_services
@@ -270,7 +269,6 @@ def assess_progress(
     """Return what is in progress and what is wrong in one status of any release."""
     if status.maintenance is not None and status.services is not None:
         return WaitOutcome(settled=True, healthy=False, pending=(), problems=(MAINTENANCE_NOTE,), running={})
-    status = assess_status(status)
     pending, failing = list(_list_cluster_transitions(status, needs_all_nodes=needs_all_nodes)), []
     selected = select_services(status, services)
     without_copies = {clone.name for clone in status.clones if not clone.copies}

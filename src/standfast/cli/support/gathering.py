@@ -208,8 +208,6 @@ def _fetch_peer_diagnostics(
     if isinstance(answer, ClusterSupportData):
         return answer.parts
     text = answer.text if isinstance(answer, Failure) else "unexpected response from the daemon"
-    if isinstance(answer, Failure) and answer.code == "call-unreadable":
-        text = "the daemon still runs an earlier release; restart it with: standfast node restart-daemon"
     return (NodeSupportData("the other nodes", "", text),)
 
 

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from standfast.alerting.status_problems import assess_status
+from standfast.alerting.tests.assessment import assess_status
 from standfast.cluster.explanation.status import build_cluster_status
 from standfast.cluster.fencing.fence_deferral import find_fence_deferral, would_defer_fencing
 from standfast.cluster.fencing.fence_race_history import (

@@ -15,8 +15,7 @@ from standfast.decoding import UnreadableError, from_json
 
 ANSWER_S = 15.0
 _BYTES_MAX = 16 * 1024 * 1024
-_CHECK = ("standfast", "config", "check", "--json", "-")
-_CHECK_WITH_PROGRAMS = ("standfast", "config", "check", "--json", "--programs", "-")
+_CHECK = ("standfast", "config", "check", "--json", "--programs", "-")
 
 
 class NodeChecker(Struct, frozen=True):
@@ -28,14 +27,11 @@ class NodeChecker(Struct, frozen=True):
 
     async def list_findings(self, text: str) -> list[Finding]:
         """Return one node's findings, all as warnings, or none if it does not answer."""
-        findings = await self._run_check(_CHECK_WITH_PROGRAMS, text)
-        if findings is None:  # earlier releases have no --programs
-            findings = await self._run_check(_CHECK, text)
-        return findings or []
+        return await self._run_check(text) or []
 
     async def find_missing_programs(self, nodes: Sequence[str], text: str) -> dict[Finding, list[str]]:
         """Return a warning for each program that one of the nodes lacks, and the nodes that lack it."""
-        answers = await gather(*(self._run_check(_CHECK_WITH_PROGRAMS, text, node) for node in nodes))
+        answers = await gather(*(self._run_check(text, node) for node in nodes))
         missing: dict[Finding, list[str]] = {}
         for node, findings in zip(nodes, answers, strict=True):
             for finding in findings or ():
@@ -50,9 +46,9 @@ class NodeChecker(Struct, frozen=True):
         """Return the errors and warnings that one node would report when it activates the file. Raises RequestError."""
         return await self._fetch_findings(_CHECK, text, "", within_s)
 
-    async def _run_check(self, command: tuple[str, ...], text: str, node: str = "") -> list[Finding] | None:
+    async def _run_check(self, text: str, node: str = "") -> list[Finding] | None:
         try:
-            findings = await self._fetch_findings(command, text, node, ANSWER_S)
+            findings = await self._fetch_findings(_CHECK, text, node, ANSWER_S)
         except RequestError:
             return None
         return [replace(finding, level=Level.WARNING) for finding in findings]

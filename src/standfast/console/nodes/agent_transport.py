@@ -9,11 +9,8 @@ from concurrent.futures import CancelledError, Future
 from threading import Event, Lock
 from typing import Any, cast
 
-from msgspec import json
-
 from standfast.console.http_errors import NodeError
 from standfast.console.nodes.agent_client import AgentClient
-from standfast.console.nodes.legacy_steps import run_legacy_step
 from standfast.operations.cluster.transport import CommandOutput, NodeCommand
 from standfast.wire.management.ricci import ClusterFiles
 from standfast.wire.steps import node_steps
@@ -99,18 +96,8 @@ class AgentTransport:
     async def _run_observed_command(self, node: str, command: NodeCommand) -> CommandOutput:
         await self._observe(node, command, None)
         try:
-            output = await _run_command(self._get_agent(node), command)
+            output = await self._get_agent(node).run_command(command)
         except NodeError as error:
             output = CommandOutput(node_steps.CONNECTION_FAILED, stderr=str(error))
         await self._observe(node, command, output)
         return output
-
-
-async def _run_command(agent: AgentClient, command: NodeCommand) -> CommandOutput:
-    try:
-        return await agent.run_command(command)
-    except NodeError as error:
-        if error.code != "ricci-command" or not command.is_step:
-            raise
-    result = await run_legacy_step(agent, node_steps.decode_step(command.stdin))
-    return CommandOutput(1 if result.error else 0, json.encode(result).decode(), result.error)

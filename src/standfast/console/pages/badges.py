@@ -12,7 +12,7 @@ from msgspec import Struct
 from standfast.alerting.problem_builder import shorten_service_name
 from standfast.alerting.service_summary import ServiceSummary, count_running_services, summarize_services
 from standfast.alerting.verdict import Health, judge_health
-from standfast.boot.server.boot_overview import BootCondition, NodeBoot, get_condition
+from standfast.boot.server.boot_overview import BootCondition, NodeBoot
 from standfast.cli.doctor.findings import Grade
 from standfast.conf.instances import get_configured_name, get_copy_node, is_primary
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
@@ -243,7 +243,7 @@ def count_service_badges(services: Iterable[ServiceSummary]) -> tuple[BadgeCount
 
 def get_boot_stage_badge(node: NodeBoot) -> Badge:
     """Return the badge for a diskless machine's condition."""
-    return BOOT_CONDITIONS.get(get_condition(node), Badge("unknown", "unknown"))
+    return BOOT_CONDITIONS.get(node.condition, Badge("unknown", "unknown"))
 
 
 def get_boot_server_badge(server: BootServerPicture) -> Badge:

@@ -15,8 +15,7 @@ from standfast.text import format_bytes
 from standfast.wire.control.forecast import FailureForecast, ServiceForecast
 from standfast.wire.control.protocol import ServiceStatus
 from standfast.wire.control.replicas import CopyStatus
-from standfast.wire.health import ServiceCondition
-from standfast.wire.legacy.warnings import decode_warning
+from standfast.wire.health import ServiceCondition, decode_fields
 from standfast.wire.replica_agent import ReplicaState
 
 SERVICES_MAX = 7  # in each list of a card; the rest are counted
@@ -90,7 +89,7 @@ def build_diagram(
     fates = [fate for fate in (forecast.fates if forecast else ()) if fate.target or not fate.is_redundant]
     by_target = _place_arrivals(cluster, fates)
     warnings = [
-        (warning.node, decode_warning(warning))
+        (warning.node, decode_fields(warning.text, warning.fields))
         for warning in (cluster.status.health if cluster.status else ())
     ]
     down = [(name, fields.link, peer) for name, fields in warnings for peer in fields.peers]

@@ -67,10 +67,6 @@ async def _fetch_output[T](
         return from_json(out, kind, bytes_max=OUTPUT_CHARS_MAX)
     except UnreadableError as failure:
         cause = collapse_to_line(err.strip().rpartition("\n")[2], _ERROR_CHARS_MAX) or str(failure)
-    except NodeError as failure:
-        if failure.code != "ricci-command":
-            raise
-        cause = "it runs an earlier release"
     raise NodeError(
         f"{connection.greeting.nodename} sent no archive ({cause}); create it there with: {remedy}",
         code="node-unreadable",

@@ -20,8 +20,8 @@ from standfast.wire.management.ricci import Daemon, Right
 
 NODES_MAX = 16  # in the form
 _LEAVES_TWO_NODE_MODE = (
-    "The remaining node leaves two-node mode. Its services keep running, unless shared storage, application locks or an "
-    "earlier release require a restart of the whole cluster."
+    "The remaining node leaves two-node mode. Its services keep running, unless shared storage or application locks "
+    "require a restart of the whole cluster."
 )
 
 

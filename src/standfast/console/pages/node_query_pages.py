@@ -36,7 +36,6 @@ from standfast.console.pages.timeline import (
 from standfast.console.pages.timeline_events import EVENTS_PER_PAGE, list_events
 from standfast.console.web.request_context import RequestContext
 from standfast.ids import ServiceName
-from standfast.ledger.legacy.report import strip_placement_choice
 from standfast.text import format_duration
 from standfast.wire.control.protocol import History
 from standfast.wire.control.service_logs import LOGS_CALL_S_MAX, LogsOutput
@@ -54,9 +53,9 @@ async def explain_placement(visit: RequestContext) -> Response:
         visit, ("standfast", "why", service.name, "--json"), ServiceExplanation
     )
     alternatives: dict[tuple[bool, str], list[str]] = {}
-    reasons = found.current_reasons if found else {}  # an earlier release sends none
+    reasons = found.current_reasons if found else {}
     for place in found.not_on if found else ():
-        current_reason = reasons.get(place.node) or strip_placement_choice(place.because)
+        current_reason = reasons.get(place.node, place.because)
         alternatives.setdefault((place.could, current_reason), []).append(place.node)
     return render_cluster_tab(
         visit, "why.html", "Services", service=service, why=found, alternatives=alternatives, error=error

@@ -78,7 +78,7 @@ def list_service_entries(cluster: ClusterPicture, outline: ConfigOutline) -> lis
             badge=badges.get_service_badge(service),
             config=outline.get_service(service.name),
         )
-        for service in (summarize_services(cluster.status, outline.services) if cluster.status else ())
+        for service in (summarize_services(cluster.status) if cluster.status else ())
     ]
 
 

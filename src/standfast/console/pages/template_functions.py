@@ -205,11 +205,9 @@ def describe_daemon_state(node: NodePicture) -> str:
             return "running, not responding"
 
 
-def format_remedy(cluster: ClusterPicture, problem: Problem) -> str:
-    """Return a problem's command as it is typed: by its primary name, unless a node may be too old to know that."""
-    if problem.remedy and has_cluster_state(cluster):
-        return join(problem.remedy.command)
-    return join(problem.cure)
+def format_remedy(problem: Problem) -> str:
+    """Return a problem's command as it is typed."""
+    return join(problem.remedy.command if problem.remedy else problem.cure)
 
 
 TEMPLATE_GLOBALS: Mapping[str, object] = {

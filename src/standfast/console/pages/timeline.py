@@ -21,7 +21,7 @@ from standfast.console.pages.service_table import WORDS_MAX
 from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence
 from standfast.ledger.clone_outages import get_outage_subject
-from standfast.ledger.isolation import cut_rows, mark_unknown_without_quorum
+from standfast.ledger.isolation import cut_rows
 from standfast.ledger.report import Report
 from standfast.ledger.timeline_rows import TimelineRow
 from standfast.text import format_duration
@@ -40,7 +40,7 @@ _STEPS_MS = [
 
 
 class TimelineReport(Report, frozen=True, kw_only=True):
-    """The displayed fields of `standfast report --json`. Earlier releases omit some of them."""
+    """The displayed fields of `standfast report --json`."""
 
     remarks: tuple[str, ...] = ()
     timeline: tuple[TimelineRow, ...] = ()
@@ -82,14 +82,9 @@ class Chart(Struct, frozen=True):
 
 
 def prepare_report(report: TimelineReport, status: Status | None) -> TimelineReport:
-    """Return a node's report for display, without the cause of a lasting loss of quorum, which the page shows above.
-
-    An earlier release continues the last known states during such a loss, so its report is limited here.
-    """
+    """Return a node's report for display, without the cause of a lasting loss of quorum, which the page shows above."""
     if status is None or status.quorate:
         return report
-    if report.unknown_since_ms is None:
-        report = mark_unknown_without_quorum(report, report.timeline, status)
     return replace(
         report,
         timeline=tuple(cut_rows(report.timeline, report)),

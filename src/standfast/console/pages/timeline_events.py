@@ -18,7 +18,7 @@ from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence
 from standfast.ledger.incidents import Incident, build_incidents
 from standfast.ledger.isolation import NO_QUORUM, get_known_end_ms
-from standfast.ledger.legacy.report import CAUSE_MS, complete_report
+from standfast.ledger.origins import CAUSE_MS, complete_report
 from standfast.ledger.outage_shares import OutageShare
 from standfast.ledger.report import (
     UNRECORDED_FENCING,

@@ -16,8 +16,8 @@ from standfast.alerting.alerts import Alert, News, update_alerts
 from standfast.alerting.incidents import Incident, add_notifications
 from standfast.alerting.mail_message import format_body, format_subject
 from standfast.alerting.node_problems import build_device_problem
+from standfast.alerting.problem_builder import build_warning
 from standfast.alerting.receivers import ReceiverReader
-from standfast.alerting.status_problems import assess_status
 from standfast.alerting.webhook_queue import enqueue_notifications
 from standfast.cli.tests.daemon_double import STATUS
 from standfast.console.cluster_picture import ClusterPicture
@@ -33,7 +33,7 @@ from standfast.console.work.event_watch import INTERVAL_MS, EventPoller, Reporte
 from standfast.console.work.hooks import WebhookManager
 from standfast.ledger.absences import Absence
 from standfast.ledger.report import Outage
-from standfast.wire.health import Check, HealthWarning, Place, Problem, Severity
+from standfast.wire.health import Check, HealthWarning, Place, Problem, Severity, WarningFields
 from standfast.wire.management.ricci import Daemon, NodeReport
 
 
@@ -68,8 +68,8 @@ def test_problem_is_reported_once_though_its_words_change_and_again_when_it_is_o
 
 def test_worry_that_stands_for_days_hides_no_other() -> None:
     def worried(*worries: str) -> ClusterPicture:
-        problems = assess_status(replace(STATUS, worries=worries)).problems or ()
-        return replace(votus(), problems=tuple(one for one in problems if one.text in worries))
+        warnings = (build_warning("", WarningFields(text), topic=text) for text in worries)
+        return replace(votus(), problems=tuple(warnings))
 
     releases, disk = "the nodes run different releases: 1 on a; 2 on b", "a: /var is full"
     steps = (

@@ -4,23 +4,30 @@ import json
 from pathlib import Path
 from typing import Any
 
+from msgspec.structs import replace
+
 from standfast.console.cluster_view import build_cluster_status_view
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.console.status_source import SILENT_MS, NodeObservation
 from standfast.monitoring.daemon_poll import PollResult
-from standfast.monitoring.tests.looks import look, lose_node, service
+from standfast.monitoring.tests.looks import assess, look, lose_node, service
 from standfast.wire.management.ricci import NodeReport
 
 HEALTHY = look(service("service:db", owner="vapp2"), service("service:web"))
 
 
 def open_console(folder: Path, seen: PollResult, age_ms: int = 0) -> Visitor:
-    """Return a console whose nodes have reported `seen`, and HEALTHY before that."""
+    """Return a console whose nodes have reported `seen`."""
     report = NodeReport(
-        nodename="vapp1", cluster="votus", config_version=7, daemon=seen.daemon, status=seen.status, time_ms=0
+        nodename="vapp1",
+        cluster="votus",
+        config_version=7,
+        daemon=seen.daemon,
+        status=assess(seen).status,
+        time_ms=0,
     )
     heard = [NodeObservation(name="vapp1", report=report), NodeObservation(name="vapp2")]
-    cluster = build_cluster_status_view("votus", "votus", heard, None, age_ms, last=HEALTHY.status)
+    cluster = build_cluster_status_view("votus", "votus", heard, None, age_ms)
     return Visitor(folder, (cluster,), age_ms)
 
 
@@ -51,7 +58,8 @@ def test_service_of_a_lost_node_does_not_run(tmp_path: Path) -> None:
 
 
 def test_services_stay_listed_without_quorum(tmp_path: Path) -> None:
-    visitor = open_console(tmp_path, look(quorate=False))
+    alone, names = look(quorate=False), ("service:db", "service:web")
+    visitor = open_console(tmp_path, replace(alone, status=replace(alone.status, unknown_services=names)))
     assert [(one["services"], one["started"]) for one in read(visitor)] == [(2, 0)]
     assert list_conditions(visitor) == ["unknown", "unknown"]
 

@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from standfast.alerting.alerts import LASTING_MS, update_alerts
+from standfast.alerting.tests.assessment import assess_status
 from standfast.console.api.metrics import render_metrics
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.cluster_view import build_cluster_status_view
@@ -71,7 +72,7 @@ def heard(name: str, said: Status | None, **more: object) -> NodeObservation:
         cluster="votus",
         config_version=4,
         daemon=Daemon.RUNNING if said else Daemon.DOWN,
-        status=said,
+        status=said and assess_status(said),
         because="" if said else "no daemon runs",
         time_ms=NOW_MS,
     )

@@ -45,24 +45,18 @@ class RollingReboot(Struct, eq=False):
     _cluster: str
     _asker: Requester
 
-    async def start(self, status: Status, nodes: Sequence[str], *, force: bool = False) -> bool:
-        """Start the rollout. Return False if every reachable ricci is too old to allow it. Raises NodeError."""
+    async def start(self, status: Status, nodes: Sequence[str], *, force: bool) -> None:
+        """Start the rollout. Raises NodeError."""
         plans = [
             (await self._run_command(rolling_reboot.build_drain_plan_command(name)))[0] for name in nodes
         ]
         command = rolling_reboot.build_start_command(status, nodes, plans, STEP_S_MAX)
         command += ("--force",) if force else ()
-        for member in self._list_reachable_members() or nodes:
-            try:
-                _, errors, exit_status = await self._run_command(command, member)
-            except NodeError as failure:
-                if failure.code == "ricci-command":
-                    continue
-                raise
-            if exit_status:
-                raise NodeError(errors.strip(), code="rollout-refused")
-            return True
-        return False
+        _, errors, exit_status = await self._run_command(
+            command, (self._list_reachable_members() or nodes)[0]
+        )
+        if exit_status:
+            raise NodeError(errors.strip(), code="rollout-refused")
 
     async def follow(self) -> AsyncIterator[Rollout]:
         """Yield the state of the rollout until it completes or stops. Raises NodeError."""
@@ -114,7 +108,6 @@ class BatchCommand(Struct, frozen=True, kw_only=True):
     node: str = ""
     returns: bool = False
     subjects: tuple[str, ...] = ()  # as in Step
-    is_independent: bool = False  # its failure does not stop the batch
 
 
 class BatchRunner(Struct, eq=False):
@@ -151,11 +144,8 @@ class BatchRunner(Struct, eq=False):
             ):
                 reboot = RollingReboot(self._clusters, self._commands, cluster, asker)
                 force = any("--force" in turn.arguments for turn in batch_commands)
-                if not await reboot.start(status, names, force=force):
-                    await progress.print(
-                        "the nodes run an older release; rebooting them without a rollout\n", is_error=False
-                    )
-                elif failure := await batch.follow_rollout(reboot):
+                await reboot.start(status, names, force=force)
+                if failure := await batch.follow_rollout(reboot):
                     return TaskOutcome(TaskState.FAILED, failure)
             return await batch.run(is_at_once=is_at_once)
 
@@ -258,12 +248,10 @@ class _RunningBatch:
                 for number in range(len(self._batch_commands)):
                     tasks.create_task(self._run_step(number))
         else:
-            for number, turn in enumerate(self._batch_commands):
+            for number in range(len(self._batch_commands)):
                 if self._progress.cancelled.is_set():
                     break
-                if self._steps[number].state is not None or await self._run_step(number):
-                    continue
-                if not turn.is_independent or self._steps[number].state is TaskState.LOST:
+                if self._steps[number].state is None and not await self._run_step(number):
                     break
         return summarize_steps(self._steps)
 

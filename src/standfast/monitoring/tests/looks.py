@@ -2,9 +2,11 @@
 
 from msgspec.structs import replace
 
+from standfast.alerting.tests.assessment import assess_status
 from standfast.ids import NodeId, ServiceName
 from standfast.monitoring.daemon_poll import PollResult
 from standfast.wire.control.protocol import Election, Membership, NodeState, NodeStatus, ServiceStatus, Status
+from standfast.wire.health import FencingPhase, FencingProgress
 from standfast.wire.management.ricci import Daemon
 
 DEAD = PollResult(daemon=Daemon.DOWN, because="the daemon is not running")
@@ -49,12 +51,21 @@ def look(
     return PollResult(daemon=Daemon.RUNNING, status=status, **more)
 
 
+def assess(seen: PollResult) -> PollResult:
+    """The same answers with the problems and conditions that the daemon would add to the status."""
+    return replace(seen, status=seen.status and assess_status(seen.status, seen.fencing))
+
+
 def lose_node(seen: PollResult, name: str) -> PollResult:
     """The same answers while this node awaits fencing, and its services are still recorded as started."""
     assert seen.status is not None
+    progress = FencingProgress(phase=FencingPhase.RUNNING.value, cause="it does not answer")
+    text = f"{name} is being fenced: it does not answer"
     nodes = tuple(
-        replace(node, online=False, manager=False, victim=True) if node.name == name else node
+        replace(node, online=False, manager=False, victim=True, fencing=progress, note=text)
+        if node.name == name
+        else node
         for node in seen.status.nodes
     )
-    status = replace(seen.status, nodes=nodes, fencing=(f"{name} is being fenced: it does not answer",))
+    status = replace(seen.status, nodes=nodes, fencing=(text,))
     return replace(seen, status=status)

@@ -9,7 +9,7 @@ from standfast.alerting.webhook_queue import WAITING_MAX, enqueue_notifications
 from standfast.ledger.report import build_report
 from standfast.ledger.tests.small_ledgers import START_MS, started, told
 from standfast.monitoring.node_notifications import NodeAlertState, list_occurrences, update_alert_state
-from standfast.monitoring.tests.looks import look, service
+from standfast.monitoring.tests.looks import assess, look, service
 from standfast.wire.ledger import WAIT_BEGAN, Cause, CauseKind, WaitKind
 
 DB, APP = "service:db", "service:app"
@@ -25,7 +25,7 @@ def collect(*lines, until_s=200, db_down_s=range(0)) -> list[tuple[int, News]]:
         now_ms = START_MS + now_s * 1000
         occurrences = list_occurrences([line for line in ledger if line.at_ms <= now_ms], 0)
         seen = look(service(DB, "stopped", None)) if now_s in db_down_s else HEALTHY
-        known, news = update_alert_state(known, seen, occurrences, now_ms)
+        known, news = update_alert_state(known, assess(seen), occurrences, now_ms)
         found += [(now_s, one) for one in news]
     return found
 

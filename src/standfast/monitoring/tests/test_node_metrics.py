@@ -15,7 +15,7 @@ from standfast.ledger.tests.small_ledgers import START_MS, night
 from standfast.monitoring.history_metrics import compute_history_statistics
 from standfast.monitoring.metrics import render_node_metrics
 from standfast.monitoring.snmp_objects import ROOT, build_mib_objects
-from standfast.monitoring.tests.looks import DEAD, look, lose_node, service
+from standfast.monitoring.tests.looks import DEAD, assess, look, lose_node, service
 from standfast.operations.ledger_summary_cache import (
     BYTES_MAX,
     LedgerSummaryCache,
@@ -66,7 +66,7 @@ def test_dead_daemon_is_reported_and_nothing_of_its_cluster() -> None:
 
 def test_node_without_quorum_tells_its_links_and_nothing_of_services_and_fencing() -> None:
     seen = look(*SERVICES, quorate=False, monitoring=LINKS, fencing=checks(Proof.PROVEN))
-    found = figures(render_node_metrics(seen, compute_history_statistics(night()), START_MS))
+    found = figures(render_node_metrics(assess(seen), compute_history_statistics(night()), START_MS))
     assert [name for name in found if name.startswith(("standfast_service", "standfast_fence"))] == []
     assert {name: value for name, value in found.items() if name.startswith("standfast_link")} == {
         'standfast_link_connected{node="vapp1",peer="vapp2",link="0"}': 1,
@@ -79,7 +79,7 @@ def test_node_without_quorum_tells_its_links_and_nothing_of_services_and_fencing
 
 def test_service_of_a_lost_node_is_not_started_in_metrics_and_snmp() -> None:
     seen = lose_node(look(service("service:db", owner="vapp2"), service("service:web")), "vapp2")
-    found = figures(render_node_metrics(seen, None, START_MS))
+    found = figures(render_node_metrics(assess(seen), None, START_MS))
     assert found.items() >= {
         'standfast_service_started{service="service:db"}': 0,
         'standfast_service_started{service="service:web"}': 1,
@@ -89,13 +89,13 @@ def test_service_of_a_lost_node_is_not_started_in_metrics_and_snmp() -> None:
         'standfast_cluster_problems{severity="down"}': 1,
     }.items()  # fmt: skip
     running_names = (*ROOT, 2, 16, 0)
-    assert build_mib_objects(seen)[running_names] == "web"
+    assert build_mib_objects(assess(seen))[running_names] == "web"
 
 
 def test_services_are_unknown_without_quorum() -> None:
     seen = look(quorate=False)
     seen = replace(seen, status=replace(seen.status, unknown_services=("service:db",)))
-    found = figures(render_node_metrics(seen, None, START_MS))
+    found = figures(render_node_metrics(assess(seen), None, START_MS))
     assert [name for name in found if name.startswith("standfast_service")] == [
         'standfast_service_condition{service="service:db",condition="unknown"}'
     ]
@@ -110,7 +110,7 @@ def test_every_series_of_the_console_is_the_same_on_a_node() -> None:
     heard = [NodeObservation(name="vapp1", report=report, heard_ms=START_MS), NodeObservation(name="vapp2")]
     consoles = figures(render_metrics([build_cluster_status_view("id", "votus", heard, None, START_MS)]))
     assert len(consoles) == 15
-    assert consoles.items() <= figures(render_node_metrics(seen, None, START_MS)).items()
+    assert consoles.items() <= figures(render_node_metrics(assess(seen), None, START_MS)).items()
 
 
 @pytest.mark.parametrize(
@@ -118,7 +118,9 @@ def test_every_series_of_the_console_is_the_same_on_a_node() -> None:
 )
 def test_interruptions_leave_the_window(after_s: int, count: int, seconds: float) -> None:
     found = figures(
-        render_node_metrics(look(*SERVICES), compute_history_statistics(night()), START_MS + after_s * 1000)
+        render_node_metrics(
+            assess(look(*SERVICES)), compute_history_statistics(night()), START_MS + after_s * 1000
+        )
     )
     assert found['standfast_service_interruptions{service="service:db",window="1h"}'] == count
     assert found['standfast_service_interrupted_seconds{service="service:db",window="1h"}'] == seconds
@@ -129,14 +131,18 @@ def test_interruptions_leave_the_window(after_s: int, count: int, seconds: float
 
 def test_interruption_that_lasts_counts_until_now() -> None:
     found = figures(
-        render_node_metrics(look(*SERVICES), compute_history_statistics(night()[:-1]), START_MS + 80_000)
+        render_node_metrics(
+            assess(look(*SERVICES)), compute_history_statistics(night()[:-1]), START_MS + 80_000
+        )
     )
     assert found['standfast_service_interrupted_seconds{service="service:web",window="1h"}'] == 30
     assert 'standfast_service_last_interruption_seconds{service="service:web"}' not in found
 
 
 def test_device_with_two_outlets_is_one_series_and_fails_where_one_does() -> None:
-    found = figures(render_node_metrics(look(fencing=checks(Proof.FAILED, Proof.PROVEN)), None, START_MS))
+    found = figures(
+        render_node_metrics(assess(look(fencing=checks(Proof.FAILED, Proof.PROVEN))), None, START_MS)
+    )
     assert found['standfast_fence_device_ok{node="vapp1",device="pdu",checker="vapp2"}'] == 0
 
 
@@ -144,7 +150,7 @@ def test_promtool_finds_no_fault_whatever_a_service_is_called() -> None:
     if shutil.which("promtool") is None:
         pytest.skip("promtool is not there (package prometheus)")
     seen = look(*SERVICES, service('service:a"b\\c\nü'), monitoring=LINKS, fencing=checks(Proof.PROVEN))
-    page = render_node_metrics(seen, compute_history_statistics(night()), START_MS).encode()
+    page = render_node_metrics(assess(seen), compute_history_statistics(night()), START_MS).encode()
     done = subprocess.run(["promtool", "check", "metrics"], input=page, capture_output=True, check=False)
     assert (done.returncode, done.stdout, done.stderr) == (0, b"", b"")
 
@@ -175,7 +181,7 @@ def test_service_that_has_run_for_months_is_interrupted_from_the_death_of_its_no
         START_MS + 60_000,
     )
     digest.wait_for_summary(now_ms)
-    found = figures(render_node_metrics(look(*SERVICES), digest.get_summary(now_ms), now_ms))
+    found = figures(render_node_metrics(assess(look(*SERVICES)), digest.get_summary(now_ms), now_ms))
     assert found['standfast_service_interrupted_seconds{service="service:db",window="30d"}'] == 12
 
 

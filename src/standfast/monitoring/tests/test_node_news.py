@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from standfast.alerting.alerts import Alert, News
 from standfast.alerting.events import Occurrence
 from standfast.alerting.mail_message import format_body
-from standfast.alerting.status_problems import assess_status
+from standfast.alerting.tests.assessment import assess_status
 from standfast.alerting.webhook_formats import format_text
 from standfast.ledger.absences import find_absences
 from standfast.ledger.tests import small_ledgers
@@ -22,7 +22,7 @@ from standfast.monitoring.node_notifications import (
     list_occurrences,
     update_alert_state,
 )
-from standfast.monitoring.tests.looks import DEAD, look, lose_node, service
+from standfast.monitoring.tests.looks import DEAD, assess, look, lose_node, service
 from standfast.operations.daemon_client import make_daemon_client
 from standfast.wire.control.monitoring import Link, Monitoring
 from standfast.wire.control.protocol import Membership, NodeState
@@ -40,7 +40,7 @@ def told(*looks: tuple[int, PollResult], ledger=()) -> list[tuple[int, str]]:
         now_ms = START_MS + now_s * 1000
         seen = [one for at_s, one in looks if at_s <= now_s][-1]
         events = list_occurrences([line for line in ledger if line.at_ms <= now_ms], 0)
-        known, news = update_alert_state(known, seen, events, now_ms)
+        known, news = update_alert_state(known, assess(seen), events, now_ms)
         found += [
             (now_s, f"{'event: ' if one.is_event else 'resolved: ' * one.is_over}{one.alert.text}")
             for one in news
@@ -144,7 +144,8 @@ def test_oldest_member_without_an_alert_service_is_passed_over() -> None:
 def test_lost_node_is_one_alert_that_names_its_remedy_once() -> None:
     seen = lose_node(look(service("service:web", owner="vapp2")), "vapp2")
     failure = "vapp2 could not be fenced in 2 attempts: timeout; fix the cause, or run: standfast fence confirm vapp2"
-    seen = replace(seen, status=replace(seen.status, fencing=(failure,)))
+    progress = FencingProgress(phase=FencingPhase.FAILED.value, cause="timeout", failures=2)
+    seen = change_node(seen, "vapp2", fencing=progress, note=failure)
     assert told((0, seen)) == [(10, failure)]
 
 
@@ -235,7 +236,9 @@ def test_failover_is_not_announced_as_past_until_the_service_answers() -> None:
     )
     known = NodeAlertState(cluster="votus", node="vapp1")
     rows = (replace(STARTED, down_since_s=START_MS // 1000 + 8), STARTED)
-    assert [len(update_alert_state(known, look(row), [outage], START_MS + 30_000)[1]) for row in rows] == [
+    assert [
+        len(update_alert_state(known, assess(look(row)), [outage], START_MS + 30_000)[1]) for row in rows
+    ] == [
         0,
         1,
     ]
@@ -400,7 +403,7 @@ def test_only_peers_with_an_alert_service_are_remembered_even_while_they_are_abs
     known = NodeAlertState(cluster="c", node="vapp1")
     seen = change_node(look(joined=(1, 1, 1)), "vapp1", has_alert_service=True)
     for poll in (change_node(seen, "vapp2", has_alert_service=True), change_node(seen, "vapp2", **GONE)):
-        known, _ = update_alert_state(known, poll, (), START_MS)
+        known, _ = update_alert_state(known, assess(poll), (), START_MS)
         assert known.peers == ("vapp2",)
 
 

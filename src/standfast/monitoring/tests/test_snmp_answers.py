@@ -8,7 +8,7 @@ from standfast.ids import ServiceName
 from standfast.monitoring.daemon_poll import PollResult
 from standfast.monitoring.snmp_objects import ROOT, build_mib_objects
 from standfast.monitoring.snmp_program import VALUE_BYTES_MAX, MibTree, answer_requests
-from standfast.monitoring.tests.looks import DEAD, look, service
+from standfast.monitoring.tests.looks import DEAD, assess, look, service
 from standfast.wire.control.monitoring import ConfiguredService, Monitoring
 
 TOP = ".1.3.6.1.4.1.2312.8"
@@ -16,7 +16,9 @@ WEB = Monitoring(links=(), services=(ConfiguredService(ServiceName("service:web"
 
 
 def talk(seen: PollResult, questions: str) -> list[str]:
-    return [*answer_requests(io.BytesIO(questions.encode()), MibTree(lambda: build_mib_objects(seen)))]
+    return [
+        *answer_requests(io.BytesIO(questions.encode()), MibTree(lambda: build_mib_objects(assess(seen))))
+    ]
 
 
 @pytest.mark.parametrize(
@@ -31,17 +33,17 @@ def talk(seen: PollResult, questions: str) -> list[str]:
     ],
 )
 def test_status_is_the_sum_of_what_is_wrong(seen: PollResult, code: int, words: str) -> None:
-    found = build_mib_objects(seen)
+    found = build_mib_objects(assess(seen))
     assert (found[*ROOT, 2, 2, 0], found[*ROOT, 2, 3, 0]) == (code, words)
 
 
 def test_guest_keeps_its_kind_only_where_a_service_has_its_name() -> None:
     seen = look(service("service:a"), service("vm:a"), service("vm:b"))
-    assert build_mib_objects(seen)[*ROOT, 2, 14, 0] == "a, b, vm:a"
+    assert build_mib_objects(assess(seen))[*ROOT, 2, 14, 0] == "a, b, vm:a"
 
 
 def test_name_too_long_for_an_index_has_no_row_and_is_counted() -> None:
-    found = build_mib_objects(look(service(f"service:{'x' * 116}")))
+    found = build_mib_objects(assess(look(service(f"service:{'x' * 116}"))))
     assert (found[*ROOT, 2, 13, 0], [oid for oid in found if oid[8:10] == (3, 2)]) == (1, [])
 
 

@@ -49,7 +49,6 @@ from standfast.node.control.support_handler import SupportHandler
 from standfast.node.files.event_history import NodeHistory
 from standfast.wire.control import protocol as control
 from standfast.wire.control.config import (
-    CheckConfig,
     GetChanges,
     GetConfig,
     GetPlan,
@@ -178,7 +177,7 @@ class CallHandler:
                 self._route_service_call(call, reply)
             case GetConfig():
                 self._config.handle_read(call, reply, with_secrets=access_level is AccessLevel.ALL)
-            case UpdateConfig() | CheckConfig() | GetPlan() | GetChanges() | Reconfigure() | StopCluster():
+            case UpdateConfig() | GetPlan() | GetChanges() | Reconfigure() | StopCluster():
                 self._config.handle_call(call, reply, self._build_and_submit, self.membership.await_full_stop)
             case _ if isinstance(call, _MembershipCall):
                 self._route_membership_call(call, reply)

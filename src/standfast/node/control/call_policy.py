@@ -335,7 +335,6 @@ CALL_POLICIES: Mapping[type, CallPolicy] = {
     control.OperatePermanently: CallPolicy(_SERVICES, _list_service_changes),
     ReloadServers: CallPolicy(_SERVICES, _list_reload),
     control.PlanAttributes: CallPolicy(_ALL, None),
-    config.CheckConfig: CallPolicy(_ALL, None),
     config.GetChanges: CallPolicy(_ALL, None),
     config.GetPlan: CallPolicy(_ALL, None),
     fencing.CheckFencing: CallPolicy(_ALL, None),

@@ -48,9 +48,6 @@ from standfast.wire.operations import Code
 
 WAIT_NOTICE_S = 4.0  # at this interval, a pending update reports any change in what it waits for
 CONFIG_SHARE = 4  # a configuration may fill a quarter of a message: the state also holds the active one
-_CHECK_LOCALLY = Failure(
-    code="daemon-busy", text="the daemon cannot check this file immediately; use: standfast config check"
-)
 
 
 class ConfigHandler:
@@ -99,9 +96,6 @@ class ConfigHandler:
         match call:
             case config.UpdateConfig(document=document, plan=plan):
                 work = self._handle_config_update(document, reply, submit, plan=plan, restores=call.restores)
-            case config.CheckConfig():
-                reply(_CHECK_LOCALLY)
-                return
             case config.GetPlan(document=document):
                 work = self._reply_with_plan(document, call.restores, reply)
             case config.GetChanges(document=document):

@@ -34,9 +34,7 @@ class State(Struct, frozen=True, kw_only=True):
     error: str  # of the last cycle: "what is wrong; what to do"
     passing: tuple[bool | None, ...]  # for each heuristic; None before its first result
     is_fit: bool  # the score is sufficient
-    error_fields: WarningFields | None = (
-        None  # None without an error, or if an earlier release wrote the file
-    )
+    error_fields: WarningFields | None = None  # of `error`
 
 
 def read_run_file[Record](path: Path, kind: type[Record]) -> Record | None:

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from standfast.conf.messaging import QuorumDisk
 from standfast.node.quorum_disk.heuristics import compute_score
 from standfast.node.quorum_disk.run_files import State
-from standfast.wire.legacy.warnings import decode_fields
+from standfast.wire.health import decode_fields
 from standfast.wire.quorum_disk import Claim
 from standfast.wire.storage import Condition, StorageItem, StorageKind
 

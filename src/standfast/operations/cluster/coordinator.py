@@ -40,9 +40,6 @@ class Coordinator(Protocol):
     def describe_origin(self, status: Status) -> str:
         """Return where the operation runs, for the purpose of a maintenance period."""
 
-    def check_live_change(self, status: Status) -> None:
-        """Raise RefusedError if a change in maintenance mode cannot be requested through this node."""
-
 
 class LocalCoordinator:
     """This machine as the coordinator."""
@@ -89,6 +86,3 @@ class LocalCoordinator:
     def describe_origin(self, status: Status) -> str:
         """Return this node's name in the cluster."""
         return next(node.name for node in status.nodes if node.local)
-
-    def check_live_change(self, status: Status) -> None:
-        """Do nothing, because the daemon itself refuses maintenance mode if a member lacks it."""

@@ -17,7 +17,7 @@ from standfast.wire.control.maintenance import (
 )
 from standfast.wire.control.maintenance_exit import describe_exit_obstacle
 from standfast.wire.control.protocol import Acknowledged, Answer, Failure, GetStatus, Status
-from standfast.wire.legacy.warnings import decode_fields
+from standfast.wire.health import decode_fields
 from standfast.wire.remedy_names import rename_commands
 
 STATUS_S_MAX = 30.0

@@ -98,7 +98,6 @@ def plan_node_list_change(
     restart = Restart.STACK if answer.stop else Restart.NOTHING
     if restart:
         try:
-            context.coordinator.check_live_change(running.status)
             check_stack_restart(running.status, cluster, "repeat the command with --full-stop")
         except RefusedError:
             if not may_stop:

@@ -37,7 +37,6 @@ def run_preflight(context: ClusterContext, nodes: Collection[str], conf: str) ->
     for warning in warnings:
         context.reporter.warn(warning)
     refuse_problems(problems)
-    nodes = [node for node in nodes if facts[node].has_steps]
     if stopped := tuple(node for node in nodes if not facts[node].has_corosync):
         probes = {
             node: ProbeLinks(node, conf, tuple(nodes) if node in stopped else stopped, timeout_s)
@@ -73,7 +72,7 @@ def find_blocked_nodes(
 ) -> dict[str, str]:
     """Test a TCP port between all connected nodes, and return a problem for each one that another cannot reach.
 
-    If a node cannot take part, as with an earlier release, the results of the others mean nothing. That is a warning.
+    If a node cannot take part, the results of the others mean nothing. That is a warning.
     """
 
     def probe(node: str) -> PortFacts:
@@ -85,9 +84,7 @@ def find_blocked_nodes(
     try:
         results = context.access.map(nodes, probe)
     except StandfastError as error:
-        cause = (
-            "a node has an earlier release" if error.code == "call-unreadable" else str(error).splitlines()[0]
-        )
+        cause = str(error).splitlines()[0]
         context.reporter.warn(f"port {port}/tcp was not tested ({cause}); see: standfast cluster ports")
         return {}
     problems = {}
@@ -105,13 +102,8 @@ def assess_nodes(
     warnings = [
         f"{node}: the systemd unit is not installed, so the node will not start at boot"
         for node, found in facts.items()
-        if found.is_enabled is None and found.has_steps
+        if found.is_enabled is None
     ]
-    warnings += (
-        f"{node}: its release cannot check names and ports; upgrade it to have them checked"
-        for node, found in facts.items()
-        if not found.has_steps
-    )
     for name in facts:
         seen = {
             " and ".join(node_facts.addresses[name]): node

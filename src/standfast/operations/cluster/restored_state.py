@@ -6,7 +6,6 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.conf.load import load_cluster
-from standfast.errors import StandfastError
 from standfast.operations.cluster import preflight, provisioning
 from standfast.operations.cluster.context import ClusterContext, describe_action
 from standfast.wire.steps.node_steps import NodeFiles, RemoveFiles, compute_key_digest
@@ -106,15 +105,7 @@ def _export_stores(context: ClusterContext, nodes: Collection[str]) -> dict[str,
     """Return the stores of the nodes, except those whose release cannot export one."""
 
     def export(node: str) -> bytes | None:
-        try:
-            return context.access.run_step(node, ExportStore()).store
-        except StandfastError as error:
-            if error.code != "call-unreadable":
-                raise
-        context.reporter.warn(
-            f"{node} runs an earlier release, so its decisions are not compared with the backup's"
-        )
-        return None
+        return context.access.run_step(node, ExportStore()).store
 
     return {node: store for node, store in context.access.map(nodes, export).items() if store is not None}
 

@@ -243,11 +243,6 @@ def plan_stop(context: ClusterContext, cluster: str, facts: preflight.Facts) -> 
     losses = list_full_stop_losses(quorate[leader]) if stops_services else ()
     keeps_services = not stops_services and any(found.in_maintenance for found in facts.values())
     note = "; services keep running in maintenance mode" if keeps_services else ""
-    if stops_services and not (facts[leader].has_steps and quorate[leader].has_state):
-        context.reporter.warn(
-            "a node runs an earlier release, so a service may briefly start on another node until all have stopped"
-        )
-        leader = ""
     return StopPlan(
         summary=f"Cluster {cluster} is stopped on {', '.join(facts)}{note}",
         changes=(
@@ -293,7 +288,7 @@ def stop_running_nodes(context: ClusterContext, plan: StopPlan) -> None:
         return
     context.reporter.report(f"Stopping {', '.join(plan.running)}")
     if plan.leader:
-        # This fails on a node that has restarted, took no part in the full stop, or runs an earlier release.
+        # This fails on a node that has restarted, or took no part in the full stop.
         with suppress(StandfastError):
             provisioning.stop_nodes(context, plan.running, "--if-leaving")
             return

@@ -75,14 +75,14 @@ class ConfigArchive(Struct, frozen=True):
             return self._fetch(LOCAL_FILE, denied).versions
 
     def _fetch(self, version: int, denied: OSError) -> StoredConfig:
-        """Ask the daemon. If it is not running or belongs to an earlier release, raise `denied`."""
+        """Ask the daemon. If it is not running, raise `denied`."""
         try:
             answer = self.ask(GetConfig(version))
         except UnreachableError:
             raise denied from None
         if isinstance(answer, StoredConfig):
             return answer
-        if isinstance(answer, Failure) and answer.code != "call-unreadable":
+        if isinstance(answer, Failure):
             raise StandfastError(answer.text, code=answer.code)
         raise denied
 

@@ -45,7 +45,6 @@ from standfast.operations.config.submission import (
     Rejected,
     Undetermined,
     describe_refusal,
-    is_overtaken,
     submit_config,
 )
 from standfast.operations.daemon_client import ANSWER_S_MAX
@@ -287,7 +286,7 @@ def _pause_before_retry(deadline: float) -> None:
 
 def _has_lost_race(context: Context, plan: Plan, base: int) -> bool:
     """Return True if another update has replaced version `base`, or is queued ahead of this one."""
-    if plan.old != base or is_overtaken(plan):
+    if plan.old != base or plan.overtaken:
         return True
     return bool(plan.refusals) and get_config_version(read_config(context)) != base
 

@@ -24,9 +24,6 @@ RECONNECT_S_MAX = 15.0  # how long to wait for a daemon that has dropped the con
 
 _POLL_S = 0.2
 _OUTDATED_REASONS = frozenset({"not-newer", "lost-race", "moved", "not-synced", "not-received"})
-_LEGACY_NOT_NEWER = (
-    "version {} is not newer than version "  # the refusal of an overtaken plan in earlier releases
-)
 
 
 class Rejected(Struct, frozen=True):
@@ -73,13 +70,6 @@ def submit_config(ask: Ask, text: str, *, plan_id: str = "") -> Updated | Reject
     return answer if isinstance(answer, Updated) else Rejected(answer)
 
 
-def is_overtaken(plan: Plan) -> bool:
-    """Return True if a plan is refused because another update with its version number is ahead of it."""
-    if plan.overtaken is not None:
-        return plan.overtaken
-    return any(text.startswith(_LEGACY_NOT_NEWER.format(plan.new)) for text in plan.refusals)
-
-
 def describe_refusal(where: str, answer: Answer) -> Iterator[str]:
     """Yield the lines that explain why the daemon did not plan or activate a configuration."""
     match answer:
@@ -119,7 +109,7 @@ def _query_outcome(ask: Ask, text: str, unknown: Undetermined) -> Updated | Reje
         return None
     if status.config_version < version:
         plan = ask(GetPlan(text))  # its dry run includes the requests that the cluster has yet to decide
-        if isinstance(plan, Plan) and not is_overtaken(plan):
+        if isinstance(plan, Plan) and not plan.overtaken:
             finding = (
                 f"the daemon restarted before the cluster accepted version {version}; repeat the command"
             )

@@ -444,11 +444,6 @@ def _forecast_steps(context: Context, steps: Sequence[Step]) -> ControlPlan:
     pending = {step.request.service: step for step in steps if step.answer is None}
     call = PlanOperations(tuple(step.request.dry_run_call for step in pending.values()))
     answer = context.ask(call, timeout_s=PLAN_S_MAX + STEP_PLAN_S_MAX * len(pending))
-    if isinstance(answer, Failure) and answer.code == "call-unreadable":
-        raise StandfastError(
-            "the daemon runs an earlier release, which cannot plan several services; name one service at a time",
-            code="upgrade-needed",
-        )
     if not isinstance(answer, OperationsPlan):
         raise StandfastError(describe_unexpected_response(answer), code="request-failed")
     accompanying = (

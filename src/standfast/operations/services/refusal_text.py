@@ -3,7 +3,6 @@
 import shlex
 from collections.abc import Iterable
 
-from standfast.alerting.status_problems import assess_status
 from standfast.conf.instances import get_configured_name, get_copy_node, make_copy_name
 from standfast.ids import ServiceName
 from standfast.messages.instance_names import label_instance, label_instance_on_node
@@ -24,7 +23,7 @@ _VERBS = {Operation.RELOCATE: "move", Operation.CONVALESCE: "repair", Operation.
 
 def explain_refusal(request: ServiceOperation, answer: ServiceOperationResult, status: Status) -> str:
     """Return the message for a request that has failed. `status` is from after the answer."""
-    name, rows = label_instance(request.service), select_services(assess_status(status), [request.service])
+    name, rows = label_instance(request.service), select_services(status, [request.service])
     if answer.not_durable:
         return f"{name}: {describe_unstored_decision(answer)}"
     if answer.code is Code.FROZEN and (frozen := [row.name for row in rows if row.frozen]):

@@ -1,5 +1,4 @@
 import os
-from base64 import b64encode
 from pathlib import Path
 
 import pytest
@@ -9,10 +8,11 @@ from standfast.node.files.conf_versions import archive_version
 from standfast.node.files.lock import take_lock
 from standfast.node.files.node_paths import NodePaths, build_node_paths
 from standfast.node.startstop.daemon_call import find_lock_holder
-from standfast.ricci.cluster_files import install_cluster_files, read_files
-from standfast.steps.node_files import remove_files
-from standfast.wire.management.ricci import FoundCluster, Right
+from standfast.ricci.cluster_files import read_files
+from standfast.steps.node_files import install_files, remove_files
+from standfast.wire.management.ricci import Right
 from standfast.wire.paths import paths_under
+from standfast.wire.steps.node_steps import InstallFiles, NodeFiles
 
 CONF = """<cluster name="c" config_version="1"><cman{}/>
 <clusternodes><clusternode name="a" nodeid="1"/></clusternodes></cluster>
@@ -27,9 +27,8 @@ def _place(tmp_path: Path) -> NodePaths:
 
 def found(place: NodePaths, conf: str = CONF.format(""), key: bytes = KEY) -> str:
     """Found a cluster, and return the code with which that is refused."""
-    call = FoundCluster(cluster_conf=conf, key=b64encode(key).decode(), user="anna")
     try:
-        install_cluster_files(place, call)
+        install_files(place, InstallFiles(NodeFiles(conf=conf, key=key)))
     except StandfastError as refusal:
         return refusal.code
     return ""

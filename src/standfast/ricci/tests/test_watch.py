@@ -14,7 +14,6 @@ from standfast.wire.control.protocol import (
     Answer,
     AwaitStatus,
     Call,
-    Failure,
     Status,
     StatusUpdate,
     decode_call,
@@ -62,20 +61,6 @@ async def following(
             yield reports
     finally:
         runs.cancel()
-
-
-def test_daemon_of_an_earlier_release_is_asked_as_it_was(tmp_path: Path) -> None:
-    def answer(call: Call) -> Answer:
-        if isinstance(call, AwaitStatus):
-            return Failure(code="call-unreadable", text="the call cannot be read")
-        return STATUS
-
-    async def story() -> None:
-        async with daemon(tmp_path / "socket", answer), following(tmp_path / "socket") as reports:
-            report = await anext(reports)
-            assert (report.status, report.config_version) == (STATUS, 7)
-
-    asyncio.run(story())
 
 
 def test_report_follows_the_alert_receivers(tmp_path: Path) -> None:

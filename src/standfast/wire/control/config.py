@@ -11,10 +11,7 @@ LOCAL_FILE = 0  # in place of a version number: this node's cluster.conf
 
 
 class GetConfig(Struct, frozen=True, tag="get-config"):
-    """Request a version that this node has stored, or LOCAL_FILE. The response is StoredConfig.
-
-    Earlier releases respond with a Failure.
-    """
+    """Request a version that this node has stored, or LOCAL_FILE. The response is StoredConfig."""
 
     version: int
 
@@ -27,17 +24,6 @@ class UpdateConfig(Struct, frozen=True, tag="update"):
     document: str
     plan: str = ""
     restores: int = 0  # in a rollback, the version whose content this is
-
-
-class CheckConfig(Struct, frozen=True, tag="check-config"):
-    """Validate a cluster.conf on this node, as `standfast config check` does. `name` is the file name for messages.
-
-    Only commands of earlier releases send this. The response is always a Failure, after which they validate the file
-    themselves.
-    """
-
-    document: str
-    name: str
 
 
 class GetPlan(Struct, frozen=True, tag="plan"):
@@ -94,14 +80,6 @@ class StoredConfig(Struct, frozen=True, tag="stored-config", kw_only=True):
     is_masked: bool = False
 
 
-class ConfigChecked(Struct, frozen=True, tag="config-checked", kw_only=True):
-    """An earlier daemon's response to CheckConfig. If `secrets` is set, the file must not be world-readable."""
-
-    valid: bool
-    secrets: bool
-    findings: tuple[str, ...]
-
-
 class Changes(Struct, frozen=True, tag="changes", kw_only=True):
     """The response to GetChanges: the changes that need a full cluster stop, and those that apply live."""
 
@@ -109,7 +87,7 @@ class Changes(Struct, frozen=True, tag="changes", kw_only=True):
     new: int
     stop: tuple[str, ...]
     live: tuple[str, ...]
-    summaries: dict[str, str] = {}  # each text without its procedure; earlier releases send none
+    summaries: dict[str, str] = {}  # each text without its procedure
 
 
 class UpdateRejected(Struct, frozen=True, tag="update-rejected", kw_only=True):
@@ -126,7 +104,5 @@ class UpdateRejected(Struct, frozen=True, tag="update-rejected", kw_only=True):
     findings: tuple[str, ...] = ()
 
 
-ConfigCall = (
-    UpdateConfig | CheckConfig | GetPlan | GetChanges | Reconfigure | StopCluster | ReconfigureInMaintenance
-)
-ConfigAnswer = Updated | ConfigChecked | Changes | UpdateRejected | Plan | StoredConfig
+ConfigCall = UpdateConfig | GetPlan | GetChanges | Reconfigure | StopCluster | ReconfigureInMaintenance
+ConfigAnswer = Updated | Changes | UpdateRejected | Plan | StoredConfig

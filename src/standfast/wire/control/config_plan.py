@@ -85,7 +85,7 @@ class Plan(Struct, frozen=True, tag="plan", kw_only=True):
     without secrets, and `messaging` their effects on corosync. `refusals` explains why the file cannot be
     applied live, and `needs` lists manual steps. `dependents` keep running while a dependency is interrupted;
     `untouched` lists the other services that keep running. `overtaken` is true if the file is refused because
-    another update with its version number is ahead of it; earlier releases leave it null. `checks` has the results of
+    another update with its version number is ahead of it. `checks` has the results of
     the new and changed health checks, on which the predicted effects are based.
     """
 

@@ -35,7 +35,7 @@ class DaemonReport(Struct, frozen=True, tag="daemon", kw_only=True):
     shutdown_wait_s: float | None = None
     version: str = ""
     stall_tolerance_ms: int = 0  # the longest stall of a node that corosync survives; 0 without corosync
-    incarnation: str = ""  # differs after every start of the daemon; "" from an earlier release
+    incarnation: str = ""  # differs after every start of the daemon
 
 
 DaemonCall = RestartDaemon | SetDebug | GetDaemon

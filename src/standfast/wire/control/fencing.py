@@ -84,7 +84,7 @@ class FenceNode(Struct, frozen=True, tag="fence-node", kw_only=True):
 
     `drill` requires an idle member, and uses only its fence method with the index `method`.
     `ask_only` only reports whether the request would be refused.
-    The answer waits until the node is seen to go down or to keep running; a daemon of protocol 5 needs `verify` for that.
+    The answer waits until the node is seen to go down or to keep running.
     """
 
     nodename: str | None
@@ -176,7 +176,7 @@ class FenceRecord(Struct, frozen=True, kw_only=True):
     generation: int = 0
     told: str = ""  # its last message to the cluster
     power_on_pending: bool = False  # it is to be powered on, and this node has seen no result yet
-    reason_code: str = ""  # the name of a ReasonCode; "" from an earlier release
+    reason_code: str = ""  # the name of a ReasonCode
     proven: tuple[str, ...] = ()  # only earlier releases fill this; the durable store has the drills
 
 

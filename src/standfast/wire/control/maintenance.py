@@ -8,7 +8,7 @@ from msgspec import UNSET, Struct, UnsetType
 from standfast.wire.health import WarningFields
 from standfast.wire.storage import Condition, NodeStorage, StorageKind
 
-NOT_FENCED = "it is not fenced during maintenance"  # in an earlier release, identifies an absent node
+NOT_FENCED = "it is not fenced during maintenance"
 MAINTENANCE_NOTE = (
     "maintenance mode: services are not monitored or recovered, and no node is fenced; "
     "end it with: standfast cluster maintenance off"

@@ -72,10 +72,7 @@ class OperateService(Struct, frozen=True, tag="service", kw_only=True):
 
 
 class OperatePermanently(OperateService, frozen=True, tag="service-permanent", kw_only=True):
-    """Enable, disable, freeze or unfreeze a service so that the decision survives a cold start.
-
-    It has its own tag so that an older daemon rejects it, instead of making the decision temporary.
-    """
+    """Enable, disable, freeze or unfreeze a service so that the decision survives a cold start."""
 
 
 class LockServices(Struct, frozen=True, tag="lock"):
@@ -290,7 +287,7 @@ class NodeStatus(Struct, frozen=True, kw_only=True):
     fencing: FencingProgress | None = None  # of a victim
     was_fenced: bool = False  # it is offline because it was fenced
     is_lost_unfenced: bool = False  # it is offline after a failure, and nothing requires its fencing
-    has_alert_service: bool = False  # it is configured or running; False for all nodes before protocol 6
+    has_alert_service: bool = False  # it is configured or running
     in_rollout: bool = False  # a rollout is updating it
     impairment: str = ""  # why the node is impaired, if it is
     warnings: tuple[str, ...] = ()  # of the local node, about its connections; `note` includes them
@@ -318,7 +315,7 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
     unconfirmed_on: tuple[str, ...] = ()  # nodes other than the owner that have not confirmed a stop
     debug_node: str = ""  # the node on which a debug-start may have left it running
     has_old_resources: bool = False  # it may still run resources of an earlier configuration
-    has_remedy: bool | None = None  # if disabled: `because` names a command; None from an earlier release
+    has_remedy: bool | None = None  # if disabled: `because` names a command
     # "change": its new definition is not applied yet; "retry": it failed and is in a back-off;
     # "operator": an operator stopped it; "repair": its recovery policy disabled it;
     # "migration": it keeps running on a node in standby, because its migration has failed;
@@ -384,9 +381,7 @@ class Status(Struct, frozen=True, tag="status", kw_only=True):
     fencing: tuple[str, ...] = ()  # one message for each pending fencing victim
     alarms: tuple[str, ...] = ()  # one sentence for each fence device that would fail if it were needed
     worries: tuple[str, ...] = ()  # warnings about problems that the states do not show
-    worry_subjects: tuple[str, ...] | None = (
-        None  # the node, service or "" of each; None from an earlier release
-    )
+    worry_subjects: tuple[str, ...] | None = None  # the node, service or "" of each
     time_s: int = 0  # Unix time of the answer
     locked: bool = False  # no service starts (clusvcadm -l)
     election: Election | None = None
@@ -402,8 +397,9 @@ class Status(Struct, frozen=True, tag="status", kw_only=True):
     capacity: tuple[CapacityUsage, ...] = ()
     descriptions: dict[str, str] = {}  # of the configured services that have one
     attributes: tuple[NodeAttribute, ...] = ()  # each after those that it overrides
-    # Worst first. An earlier release sends None and no conditions; alerting.status_problems.assess_status adds both.
-    problems: tuple[Problem, ...] | None = None
+    problems: tuple[Problem, ...] | None = (
+        None  # worst first; alerting.status_problems adds them and the conditions
+    )
     unknown_services: tuple[
         ServiceName, ...
     ] = ()  # the configured services and clones, if `services` is None
@@ -441,7 +437,7 @@ class Move(Struct, frozen=True, kw_only=True):
     source: str
     target: str | None
     because: str = ""
-    keeps_running: bool | None = None  # it stays or is live-migrated; None from an earlier release
+    keeps_running: bool | None = None  # it stays or is live-migrated
     is_redundant: bool = False  # it stops, but its clone continues in the same role on other nodes
     obstacle: str = ""  # why it is not expected to start again; `because` includes it
     loss: str = ""  # the data that a primary would lose; `because` includes it

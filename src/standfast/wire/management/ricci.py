@@ -85,26 +85,14 @@ class RunCommand(Struct, frozen=True, tag="run", kw_only=True):
 
 
 class InterruptCommand(Struct, frozen=True, tag="interrupt"):
-    """Send SIGTERM to the command that runs on this connection. It has no response, and earlier releases ignore it."""
-
-
-class FoundCluster(Struct, frozen=True, tag="found", kw_only=True):
-    """Install cluster.conf and the base64-encoded cluster key on a node. Refused if the node has a
-    cluster.conf.
-    """
-
-    cluster_conf: str
-    key: str
-    user: str
-    host: str = ""
-    rights: frozenset[Right] = frozenset()
+    """Send SIGTERM to the command that runs on this connection. It has no response."""
 
 
 class ReadFiles(Struct, frozen=True, tag="read-files", kw_only=True):
     """Ask for the node's cluster.conf as it is, passwords included, and for the cluster's key.
 
     The file needs `Right.CONFIG` or `Right.MEMBERSHIP`, the key the latter: a console gives both to a new node.
-    With `version`, the node returns that archived version if it has it. Earlier releases ignore the field.
+    With `version`, the node returns that archived version if it has it.
     """
 
     user: str
@@ -113,27 +101,7 @@ class ReadFiles(Struct, frozen=True, tag="read-files", kw_only=True):
     version: int | None = None
 
 
-class DropCluster(Struct, frozen=True, tag="drop", kw_only=True):
-    """Delete cluster.conf and the cluster key from a removed node. The request is refused while its daemon runs.
-
-    Needs `Right.MEMBERSHIP`.
-    """
-
-    user: str
-    host: str = ""
-    rights: frozenset[Right] = frozenset()
-
-
-Call = (
-    Pair
-    | Unpair
-    | SubscribeToReports
-    | RunCommand
-    | InterruptCommand
-    | FoundCluster
-    | ReadFiles
-    | DropCluster
-)
+Call = Pair | Unpair | SubscribeToReports | RunCommand | InterruptCommand | ReadFiles
 
 
 class Paired(Struct, frozen=True, tag="paired"):
@@ -153,7 +121,7 @@ class NodeReport(Struct, frozen=True, tag="node", kw_only=True):
     status: Status | None = None
     because: str = ""
     time_ms: int  # Unix time on the node's clock
-    load: MachineLoad | None = None  # None from an earlier release
+    load: MachineLoad | None = None  # None if it cannot be measured
     alert_receivers: tuple[AlertReceiver, ...] | None = None  # None also if alerts.toml is invalid
     is_planned_stop: bool = False  # the daemon is down because it was stopped on request
     departure_id: str = ""  # changes whenever the node leaves a cluster for good; "" if it never has

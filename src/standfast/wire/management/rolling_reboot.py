@@ -15,12 +15,9 @@ CANCEL = ("standfast", "cluster", "rollout", "--cancel")
 def list_rollout_nodes(status: Status) -> tuple[str, ...]:
     """Return the nodes that a rollout can reboot. Any other node has to be rebooted directly.
 
-    A rollout needs a second node to keep its state, and no member with release 0.1.0, which reports no release.
+    A rollout needs a second node to keep its state.
     """
-    knows_releases = any(node.decides for node in status.nodes)  # not during a membership change
-    if len(status.nodes) < 2 or (
-        knows_releases and any(node.manager and not node.release for node in status.nodes)
-    ):
+    if len(status.nodes) < 2:
         return ()
     return tuple(node.name for node in status.nodes if node.manager)
 

@@ -229,10 +229,7 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     status: Status | None = None
     addresses: dict[str, tuple[str, ...]] = {}  # of each node's links, as this machine resolves them
     problems: tuple[str, ...] = ()
-    watchdog: WatchdogFacts = WatchdogFacts(problem="its release cannot choose a watchdog; upgrade it")
-    has_steps: bool = (
-        True  # False if a console has derived these facts, because the node's release has no steps
-    )
+    watchdog: WatchdogFacts = WatchdogFacts()
 
 
 class PortFacts(Struct, frozen=True):

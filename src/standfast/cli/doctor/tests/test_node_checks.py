@@ -35,6 +35,7 @@ from standfast.cli.tests.daemon_double import STATUS
 from standfast.conf.load import load
 from standfast.linux import dlm
 from standfast.linux.distribution import Distribution
+from standfast.wire.health import Place, Problem, Severity
 
 Check = Callable[[NodeFacts], Iterator[Finding]]
 
@@ -132,7 +133,13 @@ def test_node_that_is_healthy_has_nothing_but_good_findings() -> None:
         ),
         (
             check_daemon,
-            replace(WELL, status=replace(STATUS, fencing=("vapp2 waits",))),
+            replace(
+                WELL,
+                status=replace(
+                    STATUS,
+                    problems=(Problem(severity=Severity.DOWN, text="vapp2 waits", place=Place("fencing")),),
+                ),
+            ),
             "error",
             "vapp2 waits",
             "standfast status",

@@ -62,6 +62,7 @@ FENCED = FenceRecord(
     nodeid=NodeId(2),
     how="agent",
     reason="its machine does not answer",
+    reason_code="UNRESPONSIVE",
     view_id=8,
     heard_s=AT_S,
     since_s=AT_S,
@@ -116,7 +117,12 @@ VICTIM = VictimReport(
     told="service:VirtualHTTP had started there",
 )
 BY_HAND = replace(
-    FENCED, how="external", reason="an operator ran a fencing drill from vapp1", attempts=0, last_failure=""
+    FENCED,
+    how="external",
+    reason="an operator ran a fencing drill from vapp1",
+    reason_code="FENCE_DRILL",
+    attempts=0,
+    last_failure="",
 )
 DRILLED = replace(WELL, history=(FENCED, RETURNED, BY_HAND))
 FENCING = replace(WELL, victims=(VICTIM,), victim_now=NodeId(3), wait_state="fencing", nodes=ROWS)

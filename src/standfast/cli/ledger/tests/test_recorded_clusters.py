@@ -5,7 +5,7 @@ import io
 import pytest
 from msgspec.structs import replace
 
-from standfast.alerting.status_problems import assess_status
+from standfast.alerting.tests.assessment import assess_status
 from standfast.cli.fencing.fence_text import explain_fencing, render_device_check_results
 from standfast.cli.ledger.query_context import QueryContext
 from standfast.cli.ledger.tests.test_report import keep

@@ -8,6 +8,7 @@ import pytest
 from msgspec import json
 from msgspec.structs import replace
 
+from standfast.alerting.tests.assessment import assess_status
 from standfast.cli.ledger.query_context import FactsAtTime
 from standfast.cli.ledger.report import build_report_document
 from standfast.cli.ledger.tests.test_report import keep, run
@@ -156,7 +157,7 @@ def test_service_that_stays_frozen_after_a_power_loss_is_reported_as_stopped() -
 
 def test_service_with_a_stopped_resource_runs_only_partly() -> None:
     row = replace(service(DB, "started", "vapp1"), partial=True, because="a resource is stopped")
-    status = replace(seen(), services=(row,))
+    status = assess_status(seen(row))
     known = FactsAtTime(
         at_ms=START_MS, is_past=False, lines=tuple(FROZEN), services=(DB,), notes=(), status=status
     )
@@ -175,7 +176,7 @@ def test_service_with_a_stopped_resource_runs_only_partly() -> None:
 )
 def test_unconfirmed_start_has_a_note(endpoints: tuple[EndpointStatus, ...], note: str) -> None:
     row = replace(service(DB, "started", "vapp1"), is_warming_up=True, endpoints=endpoints)
-    status = replace(seen(), services=(row,))
+    status = assess_status(seen(row))
     known = FactsAtTime(
         at_ms=START_MS, is_past=False, lines=tuple(FROZEN), services=(DB,), notes=(), status=status
     )

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from standfast.alerting.tests.assessment import assess_status
 from standfast.cli.ledger import why
 from standfast.cli.ledger.query_context import QueryContext
 from standfast.cli.tests.daemon_double import STATUS, Answers, seen, service
@@ -339,7 +340,9 @@ def test_causes_go_back_to_where_the_service_was_before() -> None:
 def test_service_older_than_the_event_log_is_explained_from_the_history(tmp_path: Path) -> None:
     too_old = Failure(code="call-unreadable", text="the call cannot be read")
     daemon = Answers(
-        seen(service(HTTP, "started", "vapp2", "its node was fenced")), History(HISTORY), too_old
+        assess_status(seen(service(HTTP, "started", "vapp2", "its node was fenced"))),
+        History(HISTORY),
+        too_old,
     )
     status, out, err = asked(QueryContext(str(tmp_path), lambda: 0), "VirtualHTTP", daemon=daemon)
     first, *rest = out.splitlines()

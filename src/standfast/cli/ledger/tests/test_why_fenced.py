@@ -87,6 +87,7 @@ def test_last_contact_is_before_the_detection_of_the_loss(here: QueryContext) ->
         nodeid=1,
         how="agent",
         reason=UNANSWERED,
+        reason_code="UNRESPONSIVE",
         view_id=8,
         heard_s=lost_s,
         since_s=lost_s,

@@ -84,12 +84,6 @@ def test_one_node_has_a_line_for_each_service() -> None:
     ]
 
 
-def test_daemon_of_an_older_release_is_named() -> None:
-    answer = Failure(code="call-unreadable", text="the call cannot be read: Invalid value 'forecast'")
-    status, out, err, _ = run(answer)
-    assert (status, out, err.count("\n"), "older release" in err) == (1, "", 1, True)
-
-
 def test_wrong_words_and_a_daemon_that_is_down_are_reported_in_a_sentence() -> None:
     assert run(DEVICE, "vapp1", "vapp2")[0] == 1  # type: ignore[arg-type]
     assert "standfast forecast: no daemon" in run(UnreachableError("no daemon", code="daemon-down"))[2]

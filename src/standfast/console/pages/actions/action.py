@@ -144,10 +144,8 @@ def supports_protocol(cluster: ClusterPicture, version: int) -> bool:
     return cluster.status is not None and cluster.status.protocol >= version
 
 
-def format_equivalent_command(cluster: ClusterPicture, arguments: tuple[str, ...]) -> str:
-    """Return a command for display: the primary one with the same effect, if all members know it."""
-    if not has_cluster_state(cluster):
-        return join(arguments)
+def format_equivalent_command(arguments: tuple[str, ...]) -> str:
+    """Return a command for display: the primary one with the same effect."""
     if primary := PRIMARY_COMMANDS.get(join(arguments[:2])):
         return join((*primary.split(), *arguments[2:]))
     return join(arguments)

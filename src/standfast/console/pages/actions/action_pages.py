@@ -226,8 +226,6 @@ async def _predict_bulk_effects(
     if batch := several.batch:
         found = await predict_consequences(visit, build_preview(batch.arguments), CHECKS_S, batch.stdin)
         return bulk_actions.apply_batch_prediction(several, batch, found, target)
-    if previews := bulk_actions.list_separate_previews(several, key):
-        return bulk_actions.apply_predictions(several, await _predict_separately(visit, previews), target)
     if key in ("drain", "undrain") and len(several.commands) == 1:
         return several, await predict_consequences(
             visit, build_preview(several.commands[0].arguments), PLAN_S

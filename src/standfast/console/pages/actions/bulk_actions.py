@@ -11,12 +11,11 @@ from msgspec.structs import replace
 from standfast.alerting.problem_builder import shorten_service_name
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages.actions import cluster_actions as actions
-from standfast.console.pages.actions.action import Action, build_preview, has_cluster_state, supports_protocol
+from standfast.console.pages.actions.action import Action, supports_protocol
 from standfast.console.pages.actions.consequences import PredictedEffects
 from standfast.console.pages.actions.service_actions import (
     PERMANENT_NOTE,
     RETRY,
-    TEMPORARY_NOTE,
     WAIT,
     list_service_actions,
 )
@@ -27,8 +26,6 @@ from standfast.console.work.tasks import format_names
 from standfast.wire.control.protocol import CloneStatus, ServiceStatus
 from standfast.wire.protocol_versions import SAFE_DEFAULTS_SINCE
 
-PREVIEWS_MAX = 12  # with an earlier release, each service needs its own dry run
-_PREVIEWED_SEPARATELY = ("move", "stop", "restart")
 _FORCIBLE_KEYS = ("move", "stop", "restart", "drain", "undrain", "shutdown", "reboot")
 
 
@@ -133,7 +130,7 @@ ALL_SERVICES_KEYS = ("freeze", "unfreeze")  # without a selection, these apply t
 class BulkAction(Struct, frozen=True, kw_only=True):
     """A planned bulk action. `notes` describes its effects.
 
-    It is one `batch` for all services, or else `commands`: for nodes, and for services if a node runs an earlier release.
+    It is one `batch` for all services, or `commands` for nodes.
     """
 
     way: BulkActionKind
@@ -167,11 +164,8 @@ def plan_bulk_node_action(cluster: ClusterPicture, key: str, names: Collection[s
     commands = tuple(_build_command(action, way) for action in eligible)
     impact = _describe_impact(cluster, key, meant)
     if key in {"drain", "undrain"}:
-        if len(meant) == 1 or has_cluster_state(cluster):
-            words = ("standfast", "node", "standby" if key == "drain" else "unstandby", *meant, "--yes")
-            commands = (BatchCommand(arguments=words, about=", ".join(meant), what=way.what, subjects=meant),)
-        else:
-            impact += ("A node runs an earlier release, so a service may move more than once.",)
+        words = ("standfast", "node", "standby" if key == "drain" else "unstandby", *meant, "--yes")
+        commands = (BatchCommand(arguments=words, about=", ".join(meant), what=way.what, subjects=meant),)
     return BulkAction(
         way=way,
         title=f"{way.title} {format_names(meant)}",
@@ -206,25 +200,15 @@ def plan_bulk_service_action(
     if not eligible:
         return None
     meant = [label_service(action.name) for action in eligible]
-    notes = [way.note, *(note for note in eligible[0].notes if note in {PERMANENT_NOTE, TEMPORARY_NOTE})]
+    notes = [way.note, *(note for note in eligible[0].notes if note == PERMANENT_NOTE)]
     if key != "move":
         notes += _describe_clones(chosen, {action.name for action in eligible})
-    batch = None
-    commands: tuple[BatchCommand, ...] = ()
-    if has_cluster_state(cluster):
-        options = (*(("-m", target) if target else ()), *((WAIT,) if WAIT in eligible[0].arguments else ()))
-        batch = ServiceBatch(
-            arguments=(*eligible[0].arguments[:3], "-", *options, "--json"),
-            services=tuple(dict.fromkeys(action.arguments[3] for action in eligible)),
-            what=way.what,
-        )
-    else:
-        commands = tuple(replace(_build_command(action, way), is_independent=True) for action in eligible)
-        if key in _PREVIEWED_SEPARATELY and len(commands) > PREVIEWS_MAX:
-            notes.append(
-                f"A node runs an earlier release, so the effects are predicted only for up to {PREVIEWS_MAX} services. "
-                "Services on any node that depend on the selected ones are interrupted too."
-            )
+    options = (*(("-m", target) if target else ()), *((WAIT,) if WAIT in eligible[0].arguments else ()))
+    batch = ServiceBatch(
+        arguments=(*eligible[0].arguments[:3], "-", *options, "--json"),
+        services=tuple(dict.fromkeys(action.arguments[3] for action in eligible)),
+        what=way.what,
+    )
     if names is not None:
         notes += _describe_skipped([label_service(row.name) for row in chosen], meant)
     targets = (
@@ -237,7 +221,6 @@ def plan_bulk_service_action(
         title=_format_title(way, meant, target),
         notes=tuple(notes),
         batch=batch,
-        commands=commands,
         targets=tuple(picture.name for picture in cluster.nodes if picture.name in targets),
     )
 
@@ -282,12 +265,6 @@ def _select_rows(
     return [row for row in cluster.rows if is_selected(row)]
 
 
-def list_separate_previews(action: BulkAction, key: str) -> list[tuple[str, ...]]:
-    """Return a dry run for each command of an action on services, if that is how it is previewed."""
-    is_previewed = key in _PREVIEWED_SEPARATELY and len(action.commands) <= PREVIEWS_MAX
-    return [build_preview(command.arguments) for command in action.commands] if is_previewed else []
-
-
 def apply_batch_prediction(
     action: BulkAction, batch: ServiceBatch, found: PredictedEffects, target: str
 ) -> tuple[BulkAction, PredictedEffects]:
@@ -313,49 +290,6 @@ def describe_other_nodes(found: PredictedEffects, node: str) -> PredictedEffects
     ]
     note = f"Also interrupted, on other nodes: {', '.join(others)}."
     return replace(found, notes=(note, *found.notes)) if node and others else found
-
-
-def apply_predictions(
-    action: BulkAction, predictions: Sequence[PredictedEffects], target: str
-) -> tuple[BulkAction, PredictedEffects]:
-    """Combine separate previews, and drop the commands that would be refused or miss their target."""
-    kept, obstacles = [], {}
-    for command, found in zip(action.commands, predictions, strict=True):
-        if reason := found.refusal or (_find_move_obstacle(command, found, target) if action.targets else ""):
-            obstacles[command.about] = reason
-        else:
-            kept.append((command, found))
-    effects = {effect.service: effect for _, found in kept for effect in found.effects}
-    skipped = [
-        f"{name} moves with another selected service."
-        if name in effects and effects[name].moves_to
-        else f"{name} is skipped: {reason}"
-        for name, reason in obstacles.items()
-    ]
-    if not kept:
-        return action, PredictedEffects(refusal="; ".join(skipped))
-    commands = tuple(command for command, _ in kept)
-    combined = PredictedEffects(
-        effects=tuple(effects.values()),
-        notes=tuple(skipped),
-        unknown=next((found.unknown for _, found in kept if found.unknown), ""),
-    )
-    return replace(
-        action,
-        title=_format_title(action.way, [command.about for command in commands], target),
-        commands=commands,
-    ), combined
-
-
-def _find_move_obstacle(command: BatchCommand, found: PredictedEffects, target: str) -> str:
-    """Return why a move would interrupt its service without bringing it to the target, or ""."""
-    for effect in found.effects:
-        if effect.service in {command.about, f"primary:{command.about}"}:
-            if not effect.moves_to:
-                return effect.because or "no other node can run it"
-            if target and effect.moves_to != target:
-                return f"it would move to {effect.moves_to} instead of {target}"
-    return ""
 
 
 def _format_title(way: BulkActionKind, names: Sequence[str], target: str) -> str:

@@ -12,7 +12,7 @@ from standfast.conf.instances import get_copy_node
 from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages.actions.action import NO_VALUES, Action, ActionField, Values
 from standfast.console.pages.actions.replacement_actions import iter_replacement_actions, iter_setting_actions
-from standfast.console.pages.actions.service_actions import list_service_actions, list_state_actions
+from standfast.console.pages.actions.service_actions import iter_state_actions, list_service_actions
 from standfast.wire.control.protocol import CloneStatus, ServiceStatus
 from standfast.wire.control.replicas import ReplicaStatus
 
@@ -72,7 +72,7 @@ def list_copy_actions(
     node = get_copy_node(copy.name) or ""
     switchover = (
         replace(action, verb="Make primary")
-        for action in list_state_actions(cluster, clone, node)
+        for action in iter_state_actions(cluster, clone, node)
         if action.key == "move" and node in action.targets
     )
     recovery = (

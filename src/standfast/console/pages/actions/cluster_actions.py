@@ -194,7 +194,7 @@ def build_rollback_action(version: int) -> Action:
     )
 
 
-def _build_standby_action(cluster: ClusterPicture, name: str, reason: str) -> Action:
+def _build_standby_action(name: str, reason: str) -> Action:
     action = Action(
         key="drain",
         name=name,
@@ -204,8 +204,6 @@ def _build_standby_action(cluster: ClusterPicture, name: str, reason: str) -> Ac
         notes=(f"{name} keeps its vote, but runs no services until you end the standby.",),
         is_grave=True,
     )
-    if not has_cluster_state(cluster):
-        return action
     if reason:
         command = ("standfast", "node", "standby", name, f"--reason={reason}", "--yes")
         action = replace(action, arguments=command, forecast=action.preview)
@@ -233,9 +231,8 @@ def _iter_node_actions(
             is_grave=True,
         )
     in_maintenance = cluster.status is not None and cluster.status.maintenance is not None
-    has_checks = has_cluster_state(cluster)
-    force = ("--force",) if has_checks else ()  # a node may stop although a standby would be refused
-    drain_plan = () if in_maintenance else build_preview(("standfast", "node", "standby", name, *force))
+    # With --force, because a node may stop although a standby would be refused.
+    drain_plan = () if in_maintenance else build_preview(("standfast", "node", "standby", name, "--force"))
     if says is not None and says.manager and says.online:
         if cluster.status and name in list_nodes_in_maintenance(cluster.status):
             yield Action(
@@ -255,7 +252,7 @@ def _iter_node_actions(
                 arguments=("standfast", "node", "unstandby", name, "--yes"),
             )
         else:
-            yield _build_standby_action(cluster, name, values.get("reason", ""))
+            yield _build_standby_action(name, values.get("reason", ""))
         yield Action(
             key="shutdown",
             name=name,

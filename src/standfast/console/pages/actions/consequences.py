@@ -196,8 +196,6 @@ def _describe_move(move: Move) -> ServiceEffect:
         badge = Badge("warn" if move.is_redundant else "bad", "stops")
         return ServiceEffect(name, badge, f"on {move.source}", move.because)
     stays, keeps_running = move.target == move.source, move.keeps_running
-    if keeps_running is None:  # an earlier release sends only the text
-        keeps_running = "restart" not in move.because if stays else move.because == "while it runs"
     if stays:
         return ServiceEffect(
             name,

@@ -10,7 +10,6 @@ from standfast.console.pages.actions.action import (
     Action,
     ActionField,
     Values,
-    has_cluster_state,
     list_eligible_nodes,
 )
 from standfast.console.pages.actions.balancer_actions import iter_balancer_actions
@@ -22,17 +21,8 @@ from standfast.wire.health import CauseKind, ServiceCondition
 
 RETRY = "Retry"
 RUNNING = frozenset({"started", "starting"})
-_SERVICE_VERBS = {  # the subcommand of `standfast service` for an action
-    "start": "enable",
-    "stop": "disable",
-    "freeze": "freeze",
-    "unfreeze": "unfreeze",
-    "restart": "restart",
-    "move": "move",
-}
 WAIT = "--wait"
 PERMANENT_NOTE = "This decision is permanent: it survives a restart of the whole cluster."
-TEMPORARY_NOTE = "A node runs an earlier release, so this decision lasts only until the next cold start."
 _BAN_DURATIONS = {"": "Until removed", "30m": "30 minutes", "2h": "2 hours", "24h": "24 hours"}
 
 
@@ -41,8 +31,8 @@ def list_service_actions(
 ) -> tuple[Action, ...]:
     """Return what can be done with a service now, the most likely first."""
     actions = (
-        *list_state_actions(cluster, service, values.get("target", "")),
-        *_iter_reload_action(cluster, service),
+        *iter_state_actions(cluster, service, values.get("target", "")),
+        *_iter_reload_action(service),
         *_iter_failure_actions(cluster, service),
         *_iter_ban_actions(cluster, service, values),
         *iter_balancer_actions(service, values),
@@ -50,36 +40,12 @@ def list_service_actions(
     return tuple(sorted(actions, key=lambda action: action.verb != RETRY))
 
 
-def list_state_actions(cluster: ClusterPicture, service: ServiceStatus, target: str) -> tuple[Action, ...]:
-    """Return the actions that start, stop, move or freeze a service."""
-    return tuple(
-        _use_service_command(cluster, action) for action in _iter_service_actions(cluster, service, target)
-    )
-
-
-def _use_service_command(cluster: ClusterPicture, action: Action) -> Action:
-    """Replace the command by `standfast service` if all nodes support it, and note how long the decision lasts."""
-    if action.key not in _SERVICE_VERBS:
-        return action
-    verb = _SERVICE_VERBS[action.key]
-    is_supported = has_cluster_state(cluster)
-    if verb in ("enable", "disable", "freeze"):
-        action = replace(action, notes=(*action.notes, PERMANENT_NOTE if is_supported else TEMPORARY_NOTE))
-    if not is_supported:
-        return action
-    name = action.arguments[3 if verb == "move" else 2]  # after "service move", or clusvcadm's option
-    node = (*(() if verb == "move" else ("--node",)), action.target) if action.target else ()
-    wait = _list_wait_options(cluster) if verb in ("enable", "restart", "move") else ()
-    arguments = ("standfast", "service", verb, name, *node, *wait)
-    return replace(action, arguments=arguments)
-
-
 def _list_wait_options(cluster: ClusterPicture) -> tuple[str, ...]:
     """Return the option that makes a command fail if its service does not keep running.
 
     It is left out while a node awaits fencing, because the command would wait for that too.
     """
-    return (WAIT,) if has_cluster_state(cluster) and not cluster.lost_nodes else ()
+    return () if cluster.lost_nodes else (WAIT,)
 
 
 def _list_service_targets(cluster: ClusterPicture, service: ServiceStatus) -> tuple[str, ...]:
@@ -96,7 +62,9 @@ def _list_service_targets(cluster: ClusterPicture, service: ServiceStatus) -> tu
     return tuple(node for node in nodes if has_role and node in clone.copies and node not in clone.primaries)
 
 
-def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, target: str) -> Iterator[Action]:
+def iter_state_actions(cluster: ClusterPicture, service: ServiceStatus, target: str) -> Iterator[Action]:
+    """Yield the actions that start, stop, move or freeze a service."""
+    wait = _list_wait_options(cluster)
     name = service.name
     label = label_service(name)
     members = _list_service_targets(cluster, service)
@@ -107,19 +75,26 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
             name=name,
             verb="Unfreeze",
             title=f"Unfreeze {label_service(service.unfreeze_name)}",
-            arguments=("clusvcadm", "-U", service.unfreeze_name),
+            arguments=("standfast", "service", "unfreeze", service.unfreeze_name),
             notes=("Health checks and failover resume.",),
         )
     if service.state == "failed":
         return
     if service.state not in RUNNING if is_clone else service.owner is None and not service.idle:
-        start = ("clusvcadm", "-e", name, *(("-m", target) if target else ("-F",)))
         yield Action(
             key="start",
             name=name,
             verb="Enable",
             title=f"Enable and start {label}",
-            arguments=start,
+            arguments=(
+                "standfast",
+                "service",
+                "enable",
+                name,
+                *(("--node", target) if target else ()),
+                *wait,
+            ),
+            notes=(PERMANENT_NOTE,),
             targets=() if is_clone or service.is_copy else members,
             target=target,
         )
@@ -133,7 +108,7 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
                 name=name,
                 verb="Switch over" if is_primary else "Move",
                 title=f"Move {'the primary of ' if is_clone else ''}{label} to another node",
-                arguments=("standfast", "service", "move", name, *to),
+                arguments=("standfast", "service", "move", name, *to, *wait),
                 targets=elsewhere,
                 target=target,
                 is_grave=get_instance_kind(name) is not InstanceKind.VM,
@@ -143,7 +118,7 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
             name=name,
             verb="Restart",
             title=f"Restart the copies of {label} one at a time" if is_clone else f"Restart {label}",
-            arguments=("clusvcadm", "-R", name),
+            arguments=("standfast", "service", "restart", name, *wait),
             is_grave=True,
         )
     if service.state != "disabled" or service.condition == ServiceCondition.FAILED:
@@ -152,8 +127,8 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
             name=name,
             verb="Disable",
             title=f"Stop and disable {label}",
-            arguments=("clusvcadm", "-d", name),
-            notes=("It stays stopped when nodes fail or join.",),
+            arguments=("standfast", "service", "disable", name),
+            notes=("It stays stopped when nodes fail or join.", PERMANENT_NOTE),
             is_grave=True,
         )
     if not service.frozen and service.state in RUNNING:
@@ -162,18 +137,19 @@ def _iter_service_actions(cluster: ClusterPicture, service: ServiceStatus, targe
             name=name,
             verb="Freeze",
             title=f"Freeze {label}",
-            arguments=("clusvcadm", "-Z", name),
+            arguments=("standfast", "service", "freeze", name),
             notes=(
                 "The service keeps running unmonitored, so you can restart its resources manually.",
                 "It is not recovered after a failure until you unfreeze it.",
+                PERMANENT_NOTE,
             ),
             is_grave=True,
         )
 
 
-def _iter_reload_action(cluster: ClusterPicture, service: ServiceStatus) -> Iterator[Action]:
+def _iter_reload_action(service: ServiceStatus) -> Iterator[Action]:
     is_guest = get_instance_kind(service.name) is InstanceKind.VM
-    if service.state == "started" and not (service.frozen or is_guest) and has_cluster_state(cluster):
+    if service.state == "started" and not (service.frozen or is_guest):
         yield Action(
             key="reload",
             name=service.name,
@@ -187,7 +163,6 @@ def _iter_reload_action(cluster: ClusterPicture, service: ServiceStatus) -> Iter
 def _iter_failure_actions(cluster: ClusterPicture, service: ServiceStatus) -> Iterator[Action]:
     """Yield at most one Retry, and the other actions that deal with a service's failures."""
     name, label = service.name, label_service(service.name)
-    has_cleanup = has_cluster_state(cluster)
     cleanup = Action(
         key="cleanup",
         name=name,
@@ -201,7 +176,7 @@ def _iter_failure_actions(cluster: ClusterPicture, service: ServiceStatus) -> It
         rows += (row for row in cluster.services if row.service == name)
     is_failed = any(row.state == "failed" for row in rows)
     is_frozen = any(row.frozen for row in rows)  # a cleanup would be refused
-    if has_cleanup and (is_failed or any(map(_has_failed_to_start, rows))):
+    if is_failed or any(map(_has_failed_to_start, rows)):
         step = "The stop is repeated, and the service starts only if it succeeds."
         yield replace(
             cleanup,
@@ -219,11 +194,11 @@ def _iter_failure_actions(cluster: ClusterPicture, service: ServiceStatus) -> It
                 title=f"Start the failed resources of {label}",
                 arguments=("clusvcadm", "-c", name),
             )
-        if has_cleanup and any(row.fail_count or row.restarts for row in rows) and not is_frozen:
+        if any(row.fail_count or row.restarts for row in rows) and not is_frozen:
             yield cleanup
     if service.state == "failed":
         where = f" on {service.last_owner}" if service.last_owner and not service.is_copy else ""
-        disable = Action(
+        yield Action(
             key="clear",
             name=name,
             verb="Disable",
@@ -235,18 +210,7 @@ def _iter_failure_actions(cluster: ClusterPicture, service: ServiceStatus) -> It
             acknowledgement=f"I have verified that no resource of {label} is running{where}",
             is_grave=True,
         )
-        if not has_cleanup:
-            enable = replace(disable, arguments=("clusvcadm", "-e", name, "-F"), forecast=())
-            yield replace(
-                disable, key="retry", verb=RETRY, title=f"Retry {label}", forecast=(), followed_by=(enable,)
-            )
-        yield disable
-    if (
-        service.unconfirmed_on
-        and not service.debug_node
-        and service.state in ("failed", "disabled")
-        and has_cluster_state(cluster)
-    ):
+    if service.unconfirmed_on and not service.debug_node and service.state in ("failed", "disabled"):
         where = " and ".join(service.unconfirmed_on)
         yield Action(
             key="confirm-stopped",
@@ -270,7 +234,7 @@ def _has_failed_to_start(row: ServiceStatus) -> bool:
 
 def _iter_ban_actions(cluster: ClusterPicture, service: ServiceStatus, values: Values) -> Iterator[Action]:
     """Yield the actions that set and remove bans. An instance has none, because bans apply to the whole clone."""
-    if cluster.status is None or service.service or not has_cluster_state(cluster):
+    if cluster.status is None or service.service:
         return
     name, label = service.name, label_service(service.name)
     bans = list_bans(cluster.status.attributes)

@@ -20,7 +20,6 @@ from standfast.console.pages.editor.editing import (
 from standfast.console.pages.node_queries import run_json_query, run_read_only_command
 from standfast.console.pages.page_rendering import get_requested_cluster, render_cluster_tab
 from standfast.console.web.request_context import RequestContext
-from standfast.ledger.legacy.report import complete_config_change
 from standfast.ledger.report import NewConfig
 
 AUTHORS_S = 5.0  # the list is shown without the event log's authors if reading it takes longer
@@ -53,10 +52,7 @@ async def show_versions(visit: RequestContext) -> Response:
         for activation in visit.console.activations.list_activations(visit.cluster)
         if activation.is_active and activation.at_ms >= since_ms
     }
-    authors = {
-        config.version: config.caller
-        for config in map(complete_config_change, events.configs if events else ())
-    }
+    authors = {config.version: config.caller for config in (events.configs if events else ())}
     return render_cluster_tab(
         visit,
         "configuration.html",

@@ -118,8 +118,6 @@ async def _test_device(visit: RequestContext, text: str, device: str, node: str)
         stdin=text,
     )
     if not rows:
-        if "usage: standfast fence" in error:
-            error = f"{tester} runs an earlier release, which cannot test a device before it is active"
         return DeviceTestResult("unknown", "Not tested", error)
     path = min((row.path for row in rows), key=lambda path: (path.proof is not Proof.FAILED, not path.text))
     tone, word = (

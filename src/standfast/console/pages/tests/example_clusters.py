@@ -2,12 +2,12 @@
 
 from msgspec.structs import replace
 
-from standfast.alerting.status_problems import assess_status
+from standfast.alerting.tests.assessment import assess_status
 from standfast.console.cluster_picture import ClusterPicture, NodePicture
 from standfast.ids import NodeId, ServiceName
 from standfast.wire.control.fencing import FencePath, FenceReport, FenceRow, PathReport, Proof
 from standfast.wire.control.protocol import Election, Membership, NodeState, NodeStatus, ServiceStatus, Status
-from standfast.wire.health import Place, Problem, Severity
+from standfast.wire.health import Cause, CauseKind, FencingPhase, FencingProgress, Place, Problem, Severity
 from standfast.wire.management.ricci import Daemon
 
 NOW_MS = 1_798_000_000_000
@@ -24,7 +24,7 @@ def service(name: str, state: str, owner: str | None, because: str = "", **more:
         restarts=0,
         transition_s=NOW_S - 400,
         because=because,
-        **more,
+        **{"cause": Cause(kind=CauseKind.OTHER.value, text=because) if because else None, **more},
     )
 
 
@@ -36,6 +36,9 @@ def node(name: str, nodeid: int, **more: object) -> NodeStatus:
         "manager": True,
         "membership": Membership(state=NodeState.MEMBER, votes=1, expected_votes=3, joined_s=NOW_S - 90_000),
         "release": "2026.12.23",
+        "fencing": FencingProgress(phase=FencingPhase.PENDING.value, cause="")
+        if more.get("victim")
+        else None,
         **more,
     }
     return NodeStatus(name=name, nodeid=NodeId(nodeid), **values)
@@ -177,6 +180,9 @@ IN_TROUBLE = cluster(
             manager=False,
             victim=True,
             note="vapp3 could not be fenced in 3 attempts: ipmi3 did not answer within 20 s",
+            fencing=FencingProgress(
+                phase=FencingPhase.FAILED.value, cause="ipmi3 did not answer within 20 s", failures=3
+            ),
             membership=Membership(state=NodeState.DEAD, votes=1),
         ),
     ),
@@ -189,6 +195,14 @@ IN_TROUBLE = cluster(
             "failed",
             None,
             'stop on fs "reports" returned 1 (generic error): /srv/reports is busy (pid 4711, rsync)',
+            cause=Cause(
+                kind=CauseKind.FAILURE.value,
+                text="/srv/reports is busy (pid 4711, rsync)",
+                node="vapp2",
+                action="stop",
+                resource_type="fs",
+                resource="reports",
+            ),
         ),
         service("vm:guest1", "started", "vapp2"),
         service("service:backup", "started", "vapp2", frozen=True),

@@ -16,6 +16,7 @@ from standfast.console.pages.tests.test_cluster_pages import look, texts
 from standfast.console.pages.tests.test_problem_pages import CHECKS, HEALTHY, NODES, ONE, STATES, visit
 from standfast.console.pages.timeline import TimelineReport
 from standfast.console.pages.timeline_events import list_events
+from standfast.ledger.isolation import mark_unknown_without_quorum
 from standfast.ledger.report import build_report
 from standfast.ledger.tests.small_ledgers import START_MS, started, told
 from standfast.ledger.timeline_rows import build_node_rows, build_service_rows
@@ -34,7 +35,7 @@ def answer_with(visitor, command, output):
     return visitor
 
 
-def build_isolation_report():
+def build_isolation_report(status):
     """Return the report of vapp1 a minute after it lost quorum."""
     lines = told(
         *((0, "member.online", one.name, {}) for one in NODES),
@@ -52,11 +53,14 @@ def build_isolation_report():
         *build_node_rows(lines, *span),
     )
     assert [(one.service, one.running) for one in report.degraded] == [("service:web", 1)]
-    return json.encode({**to_builtins(report), "timeline": rows, "unknown_since_ms": None}).decode()
+    report = mark_unknown_without_quorum(report, rows, status)
+    return json.encode({**to_builtins(report), "timeline": rows}).decode()
 
 
 def test_history_without_quorum_knows_nothing_of_other_nodes(tmp_path):
-    visitor = answer_with(visit(tmp_path, STATES["no quorum"]), "standfast report", build_isolation_report())
+    visitor = answer_with(
+        visit(tmp_path, STATES["no quorum"]), "standfast report", build_isolation_report(STATES["no quorum"])
+    )
     page = look(visitor, f"{ONE}/story")
     assert dict(zip(texts(page, "lane-name"), texts(page, "lane-word"), strict=True)) == {
         "db": "unknown 1 min",
@@ -74,7 +78,7 @@ def test_history_without_quorum_knows_nothing_of_other_nodes(tmp_path):
 
 
 def test_history_gives_the_cause_of_a_quorum_loss_that_no_problem_explains(tmp_path):
-    visitor = answer_with(visit(tmp_path, HEALTHY), "standfast report", build_isolation_report())
+    visitor = answer_with(visit(tmp_path, HEALTHY), "standfast report", build_isolation_report(HEALTHY))
     assert ALONE in texts(look(visitor, f"{ONE}/story"), "events")[0]
 
 
@@ -149,6 +153,7 @@ def test_placement_gives_only_the_current_reason(tmp_path):
         {"node": name, "because": f"{reason}; when it started: {earlier}", "could": True}
         for name, earlier in (("vapp1", "vapp3 was requested"), ("vapp2", "it has more services"))
     ]
+    why["current_reasons"] = dict.fromkeys(("vapp1", "vapp2"), reason)
     visitor = answer_with(visit(tmp_path, HEALTHY), "standfast why", json.encode(why).decode())
     (reasons,) = look(visitor, f"{ONE}/services/service:db/why").find_class("elsewhere")
     assert [[one.text_content() for one in row] for row in reasons] == [
@@ -167,10 +172,9 @@ def test_placement_gives_only_the_current_reason(tmp_path):
         ("clusvcadm -d web", "clusvcadm -d web"),  # the primary command would disable it permanently
     ],
 )
-def test_primary_command_is_shown_if_all_nodes_know_it(released, primary):
+def test_primary_command_is_shown_if_it_has_the_same_effect(released, primary):
     arguments = tuple(released.split())
-    assert format_equivalent_command(PICTURE, arguments) == primary
-    assert format_equivalent_command(change_status(PICTURE, protocol=0), arguments) == released
+    assert format_equivalent_command(arguments) == primary
 
 
 def test_dialogs_show_the_primary_command(tmp_path):

@@ -1,11 +1,9 @@
 """The table of services and the list of problems in a cluster with 1,000 services."""
 
-import re
 from pathlib import Path
 
 import pytest
 
-from standfast.alerting.legacy_failures import find_failure_cause
 from standfast.console.pages.tests.example_clusters import (
     IN_TROUBLE,
     NOW_MS,
@@ -17,6 +15,7 @@ from standfast.console.pages.tests.example_clusters import (
 from standfast.console.pages.tests.test_cluster_pages import look, texts
 from standfast.console.pages.tests.visitor import Visitor
 from standfast.resources.agent_call import describe_exit
+from standfast.wire.health import Cause, CauseKind
 from standfast.wire.reasons import ReasonCode
 
 ONE = "/clusters/large"
@@ -30,7 +29,17 @@ def make_service(number):
     message = MISSING if number < 1000 else "the licence has expired"
     error = f"{describe_exit('start', 'process', name, 5)}: process:{name}: {message}"
     reason = ReasonCode.ALL_STARTS_FAILED_WITH.value.format(nodes=f"vapp{1 + number % 3}", text=error)
-    return service(f"service:{name}", "stopped", None, f"{reason}; it will be retried in {number % 40} s")
+    cause = Cause(
+        kind=CauseKind.FAILURE.value,
+        text=message,
+        node=f"vapp{1 + number % 3}",
+        action="start",
+        resource_type="process",
+        resource=name,
+    )
+    return service(
+        f"service:{name}", "stopped", None, f"{reason}; it will be retried in {number % 40} s", cause=cause
+    )
 
 
 def make_cluster(services):
@@ -111,22 +120,3 @@ def test_many_different_problems_are_counted_but_not_all_listed(tmp_path: Path):
 @pytest.mark.parametrize("path", ["/", ONE, f"{ONE}/services", f"{ONE}/nodes", f"{ONE}/nodes/vapp1"])
 def test_page_size_does_not_grow_with_the_cluster(visitor, path):
     assert len(visitor.get(path)[1]) < 100_000
-
-
-@pytest.mark.parametrize(
-    ("error", "cause"),
-    [
-        (f"{describe_exit('start', 'script', 'a b', 1)}: script:a b: no disk; see (a)", "no disk; see (a)"),
-        (f"{describe_exit('stop', 'ocf:heartbeat:IPaddr2', 'x', None)}: killed", "killed"),
-        (
-            describe_exit("status", "ip", "10.1.4.9", None, timed_out_after_s=20),
-            "status of the ip resource timed out after 20 seconds",
-        ),
-    ],
-)
-@pytest.mark.parametrize(
-    "reason", [code.value for code in ReasonCode if re.search(r"\({reason}\)|{reason}; fix", code.value)]
-)
-def test_cause_is_found_in_every_reason_that_quotes_an_agent(reason, error, cause):
-    fields = dict.fromkeys(("nodes", "command", "disable", "enable", "service"), "x")
-    assert find_failure_cause(reason.format(reason=f"stop failed: {error}", **fields), "x").text == cause

@@ -56,9 +56,10 @@ def test_description_and_reason_are_text(tmp_path, url):
 
 
 @pytest.mark.parametrize("protocol", [0, PROTOCOL_VERSION_MIN])
-def test_logs_and_reason_are_offered_only_by_a_node_with_a_state(tmp_path, protocol):
+def test_logs_are_offered_only_by_a_node_with_a_state(tmp_path, protocol):
     visitor = visit(tmp_path, protocol)
-    dialog = read_text(visitor, f"{ONE}/do/drain?name=vapp1&reason=new+disk")
-    assert {"'--reason=new disk'" in dialog, "/logs" in visitor.get(WEB)[1]} == {
-        protocol == PROTOCOL_VERSION_MIN
-    }
+    assert ("/logs" in visitor.get(WEB)[1]) == (protocol == PROTOCOL_VERSION_MIN)
+
+
+def test_standby_dialog_passes_the_reason(tmp_path):
+    assert "'--reason=new disk'" in read_text(visit(tmp_path), f"{ONE}/do/drain?name=vapp1&reason=new+disk")

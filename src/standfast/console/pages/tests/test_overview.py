@@ -292,6 +292,9 @@ def test_history_has_one_event_for_a_maintenance_and_quotes_a_failure_once():
     request = OperatorAction(
         at_ms=50_000,
         operator="jo",
+        user="jo",
+        operation="restart db",
+        failure="target is busy",
         command="",
         subject="service:db",
         text="restart db",

@@ -5,9 +5,10 @@ from msgspec.structs import replace
 
 from standfast.alerting.node_problems import build_device_problem
 from standfast.alerting.problem_builder import build_warning
+from standfast.alerting.service_problems import build_unstable_service_problem
 from standfast.alerting.status_problems import complete_status
+from standfast.alerting.tests.assessment import assess_status
 from standfast.console.cluster_view import build_cluster_status_view
-from standfast.console.pages.badges import label_services_in
 from standfast.console.pages.fencing.fence_table import fence_rows
 from standfast.console.pages.tests.example_clusters import (
     NOW_MS,
@@ -25,7 +26,14 @@ from standfast.node.daemon.storage.storage_watch import list_storage_warnings
 from standfast.wire.bans import Ban, build_ban_write
 from standfast.wire.control.fencing import Proof
 from standfast.wire.control.maintenance import Maintenance
-from standfast.wire.health import FencingPhase, FencingProgress, HealthWarning, WarningFields
+from standfast.wire.health import (
+    Cause,
+    CauseKind,
+    FencingPhase,
+    FencingProgress,
+    HealthWarning,
+    WarningFields,
+)
 from standfast.wire.management.ricci import Daemon, NodeReport
 from standfast.wire.storage import NodeStorage, StorageItem
 
@@ -35,6 +43,14 @@ MAIL, DB, APP = (service(f"service:{name}", "started", "vapp3") for name in ("ma
 HEALTHY = replace(cluster("shop", NODES, (MAIL, DB, APP)).status, protocol=7, problems=None)
 CHECKS = fencing(*((one.name, one.nodeid, "power", Proof.PROVEN) for one in NODES))
 BUSY = 'stop on script "mail" returned 1 (generic error): umount: /srv/mail: target is busy'
+CAUSE = Cause(
+    kind=CauseKind.FAILURE.value,
+    text="umount: /srv/mail: target is busy",
+    node="vapp3",
+    action="stop",
+    resource_type="script",
+    resource="mail",
+)
 PAGES = ("", "/services", "/services/service:mail", "/nodes", "/nodes/vapp3", "/fencing", "/constraints")
 
 
@@ -52,8 +68,15 @@ STATES = {
     "lost node": complete_status(
         replace(HEALTHY, nodes=(*NODES[:2], LOST), election=election(2, 2)), (), None
     ),
-    "failed stop": replace(
-        HEALTHY, services=(replace(MAIL, state="failed", owner=None, because=BUSY, fail_count=1), DB, APP)
+    "failed stop": assess_status(
+        replace(
+            HEALTHY,
+            services=(
+                replace(MAIL, state="failed", owner=None, because=BUSY, cause=CAUSE, fail_count=1),
+                DB,
+                APP,
+            ),
+        )
     ),
     "no quorum": replace(
         HEALTHY,
@@ -64,15 +87,23 @@ STATES = {
         election=election(1, 2),
     ),
     "maintenance": replace(HEALTHY, maintenance=Maintenance()),
-    "crash loop": replace(
-        HEALTHY,
-        services=(replace(MAIL, fail_count=3), DB, APP),
-        worries=("service:mail: it has failed 3 times in 2 min",),
+    "crash loop": complete_status(
+        replace(HEALTHY, services=(replace(MAIL, fail_count=3), DB, APP)),
+        (
+            build_unstable_service_problem(
+                MAIL.name,
+                3,
+                Cause(kind=CauseKind.OTHER.value, text=""),
+                "service:mail: it has failed 3 times in 2 min",
+            ),
+        ),
+        None,
     ),
 }
 
 
 def visit(tmp_path, status):
+    status = assess_status(status)
     """Return a visitor of a console to which the online nodes report this status, and the others nothing."""
     heard = [
         NodeObservation(
@@ -220,16 +251,8 @@ def test_storage_page_has_each_cause_once_and_the_problems_that_no_row_shows(tmp
     assert [text.count(words) for words in wanted] == [1, 1, 1, 1]
 
 
-def test_crash_is_described_without_its_output_file(tmp_path):
-    crash = '/opt/mail is not running; its output is in /var/log/process:mail.log (last line: "FATAL")'
-    plain = '/opt/mail exited after "FATAL"'
-    failed = replace(MAIL, state="failed", owner=None, because=crash, fail_count=1)
-    text = read_page(visit(tmp_path, replace(HEALTHY, services=(failed,))), f"{ONE}/services/service:mail")
-    assert (plain in text, "its output is in" in text) == (True, False)
-    assert label_services_in(f"service:mail failed: {crash}") == f"mail failed: {plain}"
-
-
 def test_failure_count_of_a_frozen_service_cannot_be_reset(tmp_path):
-    status = replace(STATES["crash loop"], services=(replace(MAIL, fail_count=3, frozen=True),))
+    frozen = replace(HEALTHY, services=(replace(MAIL, fail_count=3, frozen=True),))
+    status = complete_status(frozen, STATES["crash loop"].problems, None)
     text = read_page(visit(tmp_path, status), f"{ONE}/services/service:mail")
     assert [words in text for words in ("Unfreeze", "Reset failure count", "cleanup")] == [True, False, False]

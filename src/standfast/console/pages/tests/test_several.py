@@ -6,11 +6,9 @@ import pytest
 from msgspec.structs import replace
 
 from standfast.console.pages.actions.bulk_actions import (
-    apply_predictions,
     plan_bulk_node_action,
     plan_bulk_service_action,
 )
-from standfast.console.pages.actions.consequences import build_plan_effects
 from standfast.console.pages.tests.example_clusters import (
     ALL,
     IN_TROUBLE,
@@ -21,13 +19,9 @@ from standfast.console.pages.tests.example_clusters import (
     service,
 )
 from standfast.console.pages.tests.visitor import Visitor
-from standfast.wire.control.protocol import CloneStatus, Move, Moves
+from standfast.wire.control.protocol import CloneStatus
 
 ONE = f"/clusters/{IN_TROUBLE.id}"
-
-
-def predict_move(name: str, target: str | None) -> Moves:
-    return Moves((Move(service=f"service:{name}", source="bill-a", target=target),))
 
 
 @pytest.fixture
@@ -58,43 +52,22 @@ def test_all_services_that_run_are_frozen_at_once() -> None:
     found = plan_bulk_service_action(WELL, "freeze")
     assert found is not None
     running = [service.name for service in WELL.services if service.state == "started" and not service.frozen]
-    assert [one.arguments for one in found.commands] == [("clusvcadm", "-Z", name) for name in running]
+    assert (found.batch.arguments[2], list(found.batch.services)) == ("freeze", running)
     assert plan_bulk_service_action(WELL, "restart") is None
 
 
 def test_only_the_selected_services_are_moved_and_those_on_the_target_are_skipped() -> None:
     one = plan_bulk_service_action(WELL, "restart", {"service:ledger", "service:gone"})
-    assert [command.subjects for command in one.commands] == [("service:ledger",)]
+    assert one.subjects == ("service:ledger",)
     found = plan_bulk_service_action(WELL, "move", {"service:ledger", "service:invoices"}, "bill-b")
-    assert [one.arguments for one in found.commands] == [
-        ("standfast", "service", "move", "service:ledger", "bill-b")
-    ]
+    assert (found.batch.arguments[2:6], found.subjects) == (
+        ("move", "-", "-m", "bill-b"),
+        ("service:ledger",),
+    )
     assert found.notes[-1] == "Skipped because the action is not available: invoices."
 
 
-@pytest.mark.parametrize(
-    ("target", "outcome", "reason"),
-    [
-        ("bill-c", Moves((), refusal="it must run with invoices"), "it must run with invoices"),
-        ("bill-c", predict_move("ledger", "bill-b"), "it would move to bill-b instead of bill-c"),
-        ("", predict_move("ledger", "bill-a"), "no other node can run it"),
-        ("", predict_move("ledger", None), "no other node can run it"),
-    ],
-)
-def test_move_that_would_miss_its_target_is_skipped(target: str, outcome: Moves, reason: str) -> None:
-    planned = plan_bulk_service_action(WELL, "move", {"service:ledger", "service:invoices"})
-    outcomes = {"ledger": outcome, "invoices": predict_move("invoices", "bill-c")}
-    predictions = [build_plan_effects(outcomes[command.about]) for command in planned.commands]
-    action, found = apply_predictions(planned, predictions, target)
-    assert [command.about for command in action.commands] == ["invoices"]
-    assert [effect.service for effect in found.effects] == ["invoices"]
-    assert found.notes == (f"ledger is skipped: {reason}",)
-    assert (
-        reason in apply_predictions(planned, [build_plan_effects(Moves((), reason))] * 2, target)[1].refusal
-    )
-
-
-def make_clone_cluster(protocol: int):
+def make_clone_cluster():
     """Return a cluster of a, b and c, in which db has its primary on a and a standby on b."""
     rows = (
         service("copy:db@a", "started", "a", service="service:db", role="primary"),
@@ -106,10 +79,9 @@ def make_clone_cluster(protocol: int):
         copies=("a", "b"), copies_wanted=2, primaries=("a",), primaries_wanted=1,
     )  # fmt: skip
     found = cluster("shop", (node("a", 1), node("b", 2), node("c", 3)), rows)
-    return replace(found, status=replace(found.status, protocol=protocol, clones=(clone,)))
+    return replace(found, status=replace(found.status, protocol=7, clones=(clone,)))
 
 
-@pytest.mark.parametrize("protocol", [0, 7])
 @pytest.mark.parametrize(
     ("key", "on", "subject"),
     [
@@ -120,9 +92,9 @@ def make_clone_cluster(protocol: int):
         ("stop", "", "service:db"),
     ],
 )
-def test_node_filter_selects_that_nodes_instances(protocol: int, key: str, on: str, subject: str) -> None:
-    found = plan_bulk_service_action(make_clone_cluster(protocol), key, {"service:db"}, node=on)
-    assert (found.subjects, found.batch is not None) == ((subject,), protocol == 7)
+def test_node_filter_selects_that_nodes_instances(key: str, on: str, subject: str) -> None:
+    found = plan_bulk_service_action(make_clone_cluster(), key, {"service:db"}, node=on)
+    assert found.subjects == (subject,)
     assert ("db is a clone: this affects its copies on a, b." in found.notes) == (not on)
 
 

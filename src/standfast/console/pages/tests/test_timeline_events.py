@@ -105,10 +105,19 @@ def test_move_is_one_entry_with_its_origin_and_old_state_in_the_details():
         command="standfast service move kv vapp1",
         subject="service:kv",
         text="move service:kv to vapp1",
+        operation="move service:kv to vapp1",
+        user="jo",
+        origin="from 10.0.0.9 by the console at 10.0.0.1",
+        request="r1",
         previous="copy:kv@vapp3 started on vapp3; primary:kv started on vapp3",
     )
     move = replace(
-        DB, until_ms=50_000, target="vapp1", is_planned=True, why="jo asked to move service:kv to vapp1"
+        DB,
+        until_ms=50_000,
+        target="vapp1",
+        is_planned=True,
+        why="jo asked to move service:kv to vapp1",
+        request="r1",
     )
     report = replace(EMPTY, outages=(replace(move, service="primary:kv"), move), deeds=(request,))
     assert summarize(report) == [
@@ -147,10 +156,20 @@ def test_failing_fencing_names_its_last_error():
 
 
 def test_maintenance_commands_are_one_entry_each():
-    on = OperatorAction(at_ms=10_000, operator="root", command="on", subject="shop", text="begin maintenance")
-    probe = replace(on, at_ms=30_000, command="off", text="probe all services")
+    def ask(at_ms: int, command: str, text: str) -> OperatorAction:
+        return OperatorAction(
+            at_ms=at_ms,
+            operator="root",
+            user="root",
+            command=command,
+            subject="shop",
+            text=text,
+            operation=text,
+        )
+
+    on, probe = ask(10_000, "on", "begin maintenance"), ask(30_000, "off", "probe all services")
     unknown = (UnknownPeriod("service:db", 10_000, EMPTY.until_ms, MAINTENANCE),)
-    report = replace(EMPTY, deeds=(on, probe, replace(probe, text="end maintenance")), unknown=unknown)
+    report = replace(EMPTY, deeds=(on, probe, ask(30_000, "off", "end maintenance")), unknown=unknown)
     assert summarize(report) == [
         ["root asked to end maintenance"],
         ["root asked to begin maintenance", "db has been in an unknown state for 40 s"],

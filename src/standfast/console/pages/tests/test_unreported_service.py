@@ -6,6 +6,7 @@ import pytest
 from lxml import html
 from msgspec.structs import replace
 
+from standfast.alerting.tests.assessment import assess_status
 from standfast.console.nodes.connection import AgentAddress
 from standfast.console.nodes.pairing import PairedNode
 from standfast.console.pages.tests.example_clusters import NOW_MS, WELL
@@ -13,8 +14,15 @@ from standfast.console.pages.tests.visitor import Visitor
 from standfast.wire.management.ricci import Daemon, NodeReport
 
 PAGE = "/clusters/billing/services/service:ledger"
-INQUORATE = replace(
-    WELL.status, problems=None, quorate=False, services=None, unavailable="The cluster has no quorum"
+INQUORATE = assess_status(
+    replace(
+        WELL.status,
+        problems=None,
+        quorate=False,
+        services=None,
+        unknown_services=tuple(row.name for row in WELL.services),
+        unavailable="The cluster has no quorum",
+    )
 )
 
 

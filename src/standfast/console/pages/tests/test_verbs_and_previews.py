@@ -30,7 +30,6 @@ def make_cluster(*services, protocol=7, nodes=NODES, clones=()):
             7,
             ["standfast service cleanup service:x --wait"],
         ),
-        (service("service:x", "failed", None), 0, ["clusvcadm -d service:x", "clusvcadm -e service:x -F"]),
         (
             service("service:x", "stopped", None, waits_for="retry"),
             7,

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from standfast.cli.tests.daemon_double import STATUS
 from standfast.errors import UnreachableError
-from standfast.operations.config.submission import Rejected, Undetermined, is_overtaken, submit_config
+from standfast.operations.config.submission import Rejected, Undetermined, submit_config
 from standfast.operations.daemon_client import Ask
 from standfast.wire.control.config import StoredConfig, Updated, UpdateRejected
 from standfast.wire.control.config_plan import Plan
@@ -51,8 +51,3 @@ def test_version_number_alone_does_not_prove_success() -> None:
 def test_daemon_that_was_never_reached_is_an_error() -> None:
     with pytest.raises(UnreachableError, match="not running"):
         submit_config(answer_in_turn(DOWN), TEXT)
-
-
-def test_refusal_is_parsed_only_for_an_earlier_release() -> None:
-    refused = replace(PLAN, refusals=("version 6 is not newer than version 6",))
-    assert (is_overtaken(refused), is_overtaken(replace(refused, overtaken=None))) == (False, True)
