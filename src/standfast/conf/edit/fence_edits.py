@@ -17,6 +17,7 @@ from standfast.conf.edit.named_edits import Settings
 from standfast.conf.edit.nested_settings import Step, find_nested, remove_nested
 from standfast.conf.edit.refusals import check_name, make_edit_error
 from standfast.conf.edit.splice import append_at_path, edit_document
+from standfast.conf.fencing.fence_agent_quirks import agent_name
 from standfast.conf.fencing.fence_effects import DeviceKind, get_fence_effect
 from standfast.conf.fencing.fence_option_names import ACTION_KEYS, SECRET_ENDS, normalize_option_name
 from standfast.conf.model import Arguments, FenceStep
@@ -25,6 +26,8 @@ from standfast.conf.syntax.document import Document, Element
 _PATH = ("fencedevices", "fencedevice")
 _UNFENCE = "unfence."
 _NO_SETTINGS: Settings = {}
+# Without these, the keys survive neither a change of the node list nor a restart of the storage.
+_SCSI_DEFAULTS: Settings = {"key_value": "hash", "aptpl": "1"}
 _PASSWORD_KEYS = tuple(f"{name}{end}" for name in ("passwd", "password") for end in ("", *SECRET_ENDS))
 
 
@@ -74,6 +77,9 @@ def add_fence_device(document: Document, spec: FenceDeviceSpec) -> Document:
     check_name(spec.name, "fence device")
     nodes = spec.nodes or {get_display_name(node.element): {} for node in named.list_nodes(document)}
     existing = named.find_named(list_fence_devices(document), spec.name)
+    if existing is None and agent_name(spec.settings.get("agent") or "") == "fence_scsi":
+        missing = {key: value for key, value in _SCSI_DEFAULTS.items() if not _is_set(spec, key)}
+        spec = replace(spec, settings={**spec.settings, **missing})
     edited = set_fence_device(
         document if existing else define_fence_device(document, spec.name), replace(spec, nodes=nodes)
     )
@@ -81,6 +87,13 @@ def add_fence_device(document: Document, spec: FenceDeviceSpec) -> Document:
         named.require_no_difference(document, edited, existing.element, "fence device set")
         if existing
         else edited
+    )
+
+
+def _is_set(spec: FenceDeviceSpec, name: str) -> bool:
+    """Return True if the device or one of its nodes has this setting."""
+    return any(
+        name in map(normalize_option_name, settings) for settings in (spec.settings, *spec.nodes.values())
     )
 
 

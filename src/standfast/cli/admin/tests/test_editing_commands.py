@@ -403,8 +403,12 @@ def test_installed_fence_agent_gets_one_bmc_per_node_and_hides_passwords(file: P
 
 @pytest.mark.system
 def test_installed_fabric_agent_gets_unfencing(file: Path) -> None:
-    run(file, "fence device add disks fence_scsi devices=/dev/shared key_value=hash")
+    run(file, "fence device add disks fence_scsi devices=/dev/shared")
     assert file.read_text().count('<device name="disks" action="on"/>') == 3
+    assert 'key_value="hash" aptpl="1"' in file.read_text()
+    run(file, "fence device add disks fence_scsi devices=/dev/shared")
+    run(file, "fence device add old fence_scsi devices=/dev/old aptpl=0")
+    assert 'aptpl="0" key_value="hash"/>' in file.read_text()
 
 
 @pytest.mark.system
