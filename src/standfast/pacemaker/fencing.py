@@ -7,6 +7,7 @@ import re
 
 from msgspec import Struct
 
+from standfast.conf.corosync.ports import KDUMP_PORT
 from standfast.conf.fencing.fence_agent_quirks import BMC_AGENTS, WATCHDOG, is_fence_agent
 from standfast.conf.fencing.fence_effects import FABRIC_AGENTS
 from standfast.conf.fencing.fence_option_names import PLUG_KEYS
@@ -209,6 +210,12 @@ def _translate_device(draft: Draft, member: Member, timeout_ms: int, *, is_off: 
     elif PLUG_KEYS.isdisjoint(device.options):
         is_mapped = any(plugs != [name] for name, plugs in device.plugs.items())
         device.plug_option = "port" if is_mapped or agent not in _WITHOUT_PLUG else ""
+    if agent == "fence_kdump":
+        log.add_difference(
+            device.source,
+            "kdump asks Pacemaker where to report; on each node, list the other nodes as fence_kdump_nodes in "
+            f"/etc/kdump.conf, restart kdump, and keep UDP port {device.options.get('ipport', KDUMP_PORT)} open",
+        )
     if agent == "fence_sbd":
         missing = "" if "devices" in device.options else "set devices to SBD_DEVICE of sbd's settings, and "
         log.add_difference(device.source, f"{missing}keep the sbd daemon running with {SBD_SETTINGS}")

@@ -1,14 +1,18 @@
 """Lists the network ports that a cluster needs open, and on which hosts.
 
-Source: corosync-qdevice(8).
+Source: corosync-qdevice(8), fence_kdump(8).
 """
 
 from enum import StrEnum
 
 from msgspec import UNSET, Struct, UnsetType
 
+from standfast.conf.fencing.fence_agent_quirks import agent_name
 from standfast.conf.model import Cluster
 from standfast.conf.storage import dlm_model
+from standfast.conf.syntax.values import read_integer
+
+KDUMP_PORT = 7410
 
 
 class Protocol(StrEnum):
@@ -66,11 +70,24 @@ def list_required_ports(cluster: Cluster) -> tuple[Port, ...]:
     asked = Port(
         port=list_link_ports(cluster)[0], protocol=Protocol.TCP, use="standfastd, queried by rejoining nodes"
     )
+    of_nodes = (*own, asked, *_list_dlm_ports(cluster), *_list_kdump_ports(cluster))
     device = cluster.messaging.device
     if device is None:
-        return (*own, asked, *_list_dlm_ports(cluster))
+        return of_nodes
     qnetd = Port(port=device.port, protocol=Protocol.TCP, host=device.host, use="corosync-qnetd")
-    return (*own, asked, *_list_dlm_ports(cluster), qnetd)
+    return (*of_nodes, qnetd)
+
+
+def _list_kdump_ports(cluster: Cluster) -> list[Port]:
+    steps = (step for node in cluster.nodes for method in node.methods for step in method.steps)
+    given = (
+        dict(step.arguments).get("ipport", "") for step in steps if agent_name(step.agent) == "fence_kdump"
+    )
+    numbers = {read_integer(text) or KDUMP_PORT for text in given}
+    use = "fence_kdump; list the other nodes as fence_kdump_nodes in kdump.conf"
+    return [
+        Port(port=number, protocol=Protocol.UDP, use=use) for number in sorted(numbers) if 0 < number < 65536
+    ]
 
 
 def _list_dlm_ports(cluster: Cluster) -> tuple[Port, ...]:

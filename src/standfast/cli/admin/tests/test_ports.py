@@ -33,6 +33,15 @@ def test_ports_are_shown(valid: str) -> None:
     assert out.splitlines()[3].startswith("11111/tcp  every node  consoles ")
 
 
+def test_port_of_fence_kdump_is_shown(tmp_path: Path) -> None:
+    method = '><fence><method name="dump"><device name="dump"/></method></fence></clusternode></clusternodes>'
+    device = '<fencedevices><fencedevice name="dump" agent="fence_kdump"/></fencedevices>'
+    file = tmp_path / "cluster.conf"
+    file.write_text(VALID.replace("/></clusternodes>", method + device), encoding="utf-8")
+    (line,) = (line for line in run_ports(str(file))[1].splitlines() if "fence_kdump_nodes" in line)
+    assert line.startswith("7410/udp")
+
+
 def test_file_against_the_rules_is_reported_with_its_line_and_exits_3(tmp_path: Path) -> None:
     file = tmp_path / "cluster.conf"
     file.write_text('<cluster name="c" config_version="1"/>\n', encoding="utf-8")
