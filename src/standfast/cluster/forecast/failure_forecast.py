@@ -20,7 +20,7 @@ from standfast.cluster.fencing.fence_waivers import (
 from standfast.cluster.fencing.power_probe import plan_member_probe
 from standfast.cluster.forecast import storage_forecast
 from standfast.cluster.forecast.dry_run import DryRunCluster
-from standfast.cluster.forecast.fence_forecast import FencingForecast, forecast_fencing
+from standfast.cluster.forecast.fence_forecast import FencingForecast, forecast_fallback, forecast_fencing
 from standfast.cluster.forecast.redundancy import find_nodes_with_warning, has_device_votes, would_keep_quorum
 from standfast.cluster.services.readiness import describe_obstacle
 from standfast.cluster.services.scheduler_input import build_scheduler_context
@@ -172,7 +172,10 @@ def _forecast_node_loss(
         notes.append(
             f"its fencing takes {head_start_ms / 1000:.0f} s longer unless a device reports it as off"
         )
-    text = "; ".join(filter(None, (*notes, probe, _describe_fencing_risk(state, lost, fence_forecast))))
+    risk = _describe_fencing_risk(state, lost, fence_forecast)
+    if outcomes and not risk and not is_link_failure:
+        risk = _describe_fallback(state, lost, left, missed_ms)
+    text = "; ".join(filter(None, (*notes, probe, risk)))
     delay_s, pause_ms = state.config.fence_daemon.post_fail_delay_s, None
     if paused and delay_s is not None and fence_forecast.ms is not None:
         pause_ms = missed_ms + 1000 * delay_s + fence_forecast.ms
@@ -199,11 +202,34 @@ def _describe_fencing_risk(state: ClusterState, lost: NodeId, fence_forecast: Fe
     node = state.node(lost)
     if node is None or (kind := find_shared_failure(node)) is None:
         return ""
-    failure = f"{name} loses all power" if kind is DeviceKind.BMC else f"the host of {name} fails"
     return (
-        f"if {failure}, so does its fence device: its services then wait until an operator "
+        f"if {_describe_shared_failure(name, kind)}, so does its fence device: its services then wait until an operator "
         f"confirms that it is off, with: standfast fence confirm {name}; add a second fence method"
     )
+
+
+def _describe_fallback(state: ClusterState, lost: NodeId, left: Collection[NodeId], missed_ms: int) -> str:
+    """Say how long the fencing takes if the node's first fence device fails together with it, or return ""."""
+    fallback = forecast_fallback(state, lost, left) if is_node_fencing_required(state, lost) else None
+    delay_s = state.config.fence_daemon.post_fail_delay_s
+    if fallback is None or delay_s is None:
+        return ""
+    kind, method, forecast = fallback
+    if forecast.ms is None:
+        return ""
+    seconds = round((missed_ms + forecast.ms) / 1000) + delay_s
+    when = (
+        f"after about {seconds} s"
+        if forecast.is_known
+        else f"after {seconds} s plus the first method's timeout"
+    )
+    return (
+        f'if {_describe_shared_failure(state.name_of(lost), kind)}, method "{method.name}" fences it {when}'
+    )
+
+
+def _describe_shared_failure(name: str, kind: DeviceKind) -> str:
+    return f"{name} loses all power" if kind is DeviceKind.BMC else f"the host of {name} fails"
 
 
 def _list_service_outcomes(

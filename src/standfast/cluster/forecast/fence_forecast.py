@@ -6,11 +6,13 @@ The actual fencing of a lost node never depends on this prediction.
 from collections.abc import Collection
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
 from standfast.cluster.fencing.method_drills import find_drill_result
 from standfast.cluster.state import ClusterState
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
+from standfast.conf.fencing.fence_effects import DeviceKind, find_shared_failure
 from standfast.conf.fencing.self_fencing import (
     count_required_writes,
     estimate_wait_ms,
@@ -53,6 +55,29 @@ def forecast_fencing(
             return _estimate_duration(state, victim, method)
         reasons.append(why)
     return FencingForecast(ms=None, because="; ".join(dict.fromkeys(reasons)))
+
+
+def forecast_fallback(
+    state: ClusterState, victim: NodeId, by: Collection[NodeId]
+) -> tuple[DeviceKind, FenceMethod, FencingForecast] | None:
+    """Predict the fencing of a node whose first method, a BMC or a hypervisor, has failed together with it.
+
+    Return that kind of device, the method that takes over, and its duration; None if there is no such pair of methods.
+    The duration is a lower bound, unless it is a watchdog's wait, which runs while the first method times out.
+    """
+    node = state.node(victim)
+    if node is None or (kind := find_shared_failure(replace(node, methods=node.methods[:1]))) is None:
+        return None
+    for method in node.methods[1:]:
+        is_lost_too = find_shared_failure(replace(node, methods=(method,))) is kind
+        if not is_lost_too and not _find_method_obstacle(state, victim, method, by, ""):
+            forecast = _estimate_duration(state, victim, method)
+            return (
+                kind,
+                method,
+                replace(forecast, is_known=all(step.agent == WATCHDOG for step in method.steps)),
+            )
+    return None
 
 
 def _find_method_obstacle(

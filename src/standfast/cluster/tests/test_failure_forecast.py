@@ -1,11 +1,14 @@
 """What is foretold of a failure: who goes where, what stays down and why, and what must not fail next."""
 
+import pytest
 from msgspec.structs import replace
 
 from standfast.cluster.forecast.failure_forecast import forecast_failures, forecast_node_failure
 from standfast.cluster.state import ClusterState
 from standfast.cluster.tests.test_request_forecast import ONE, known_after
+from standfast.conf.corosync.timers import compute_detection_delay
 from standfast.conf.messaging import Messaging, QuorumDevice
+from standfast.conf.fencing.self_fencing import find_plan
 from standfast.conf.model import Altname, FenceMethod, FenceStep
 from standfast.fencing.device_checks import CheckReport
 from standfast.ids import NodeId
@@ -120,6 +123,26 @@ def test_board_without_power_is_named_beside_the_fates() -> None:
     state = with_device(known_after("service web", "begin"), "fence_ipmilan")
     (failure,) = forecast_node_failure(state, ONE, missed_ms=0).failures
     assert "node1 loses all power" in failure.text
+
+
+@pytest.mark.parametrize(
+    ("agent", "when"),
+    [
+        ("fence_watchdog", "after about {reset_s} s"),
+        ("fence_apc", "after 6 s plus the first method's timeout"),
+    ],
+)
+def test_fallback_of_a_board_has_its_own_time(agent: str, when: str) -> None:
+    state = with_device(known_after("service web", "begin"), "fence_ipmilan")
+    step = FenceStep(device="other", agent=agent, arguments=(("lease", "1"), ("lease_margin", "auto")))
+    fallback = FenceMethod(name="second", steps=(step,))
+    nodes = tuple(replace(node, methods=(*node.methods, fallback)) for node in state.config.nodes)
+    state = replace(state, config=replace(state.config, nodes=nodes))
+    missed_ms = compute_detection_delay(state.config).ms if agent == "fence_watchdog" else 6000
+    (failure,) = forecast_node_failure(state, ONE, missed_ms=missed_ms).failures
+    if plan := find_plan(state.config, ONE):  # as long as with the watchdog alone
+        when = when.format(reset_s=round(plan.reset_ms / 1000))
+    assert f'if node1 loses all power, method "second" fences it {when}' in failure.text
 
 
 def test_of_two_nodes_that_lose_each_other_the_one_with_services_continues() -> None:

@@ -15,7 +15,7 @@ from standfast.cluster.participant_events import Event, FenceAttemptEnded
 from standfast.cluster.replication.initial_state import create_initial_state
 from standfast.cluster.state import ClusterState, Member, MemberStatus
 from standfast.conf.load import load
-from standfast.conf.model import ClusterNode
+from standfast.conf.model import ClusterNode, FenceMethod, FenceStep
 from standfast.fencing.domain import AttemptId, BeginFencing, add_victim, begin_attempt
 from standfast.fencing.two_node_race import RaceAction, RaceDecision
 from standfast.ids import BootId, Incarnation, NodeId
@@ -27,6 +27,7 @@ from standfast.node.agents.installed_fence_agents import FenceAgentCatalog, buil
 from standfast.node.fencing.attempts import DecideFenceRace, FenceAttemptRunner
 from standfast.node.fencing.devices import FenceDeviceController
 from standfast.node.services.gate import AgentCallGate
+from standfast.node.tests.test_fence_devices import fence
 from standfast.wire.control.fencing import NO_METHOD_TEXT
 
 ME, VICTIM = NodeId(1), NodeId(2)
@@ -155,6 +156,19 @@ def test_first_method_that_succeeds_whole_ends_the_attempt(bench: Bench) -> None
     told = bench.fence(state_with(method("power", "good", "good") + method("fabric", "good")))
     assert (ended(told).fenced, ended(told).text) == (True, "method power, agent fence_note")
     assert [line for line in bench.asked.splitlines() if line.startswith("port=")] == ["port=1", "port=2"]
+
+
+def test_wait_for_a_watchdog_runs_while_the_first_method_is_tried(tmp_path: Path) -> None:
+    slow = tmp_path / "fence_slow"
+    slow.write_text('#!/bin/sh\n[ "$1" = -o ] || sleep 2\nexit 1\n')
+    slow.chmod(0o755)
+    steps = (
+        FenceStep(device="bmc", agent=str(slow), arguments=()),
+        FenceStep(device="watchdog", agent="fence_watchdog", arguments=(("wait", "3"),)),
+    )
+    methods = tuple(FenceMethod(name=step.device, steps=(step,)) for step in steps)
+    done = fence(tmp_path, ClusterNode(name="vapp2", nodeid=VICTIM, methods=methods))
+    assert (done.ok, done.runs[-1].said.startswith("Success: 1 s have passed")) == (True, True), done
 
 
 def test_agent_gets_its_lines_in_order_and_no_argument(bench: Bench) -> None:
