@@ -3,6 +3,7 @@
 import asyncio
 import os
 import shutil
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -73,6 +74,27 @@ def test_fence_ipmilan_switches_a_boards_machine_off(tmp_path: Path) -> None:
         done = fence(tmp_path, victim(f'{shared} passwd="{SECRET}"', 'option="off"'))
         assert (done.ok, power.power) == (True, {"vapp1": "on", "vapp2": "off"}), done
         assert SECRET not in repr(done)
+
+
+def test_password_of_a_board_is_on_no_command_line(tmp_path: Path) -> None:
+    seen: list[bytes] = []
+    with (
+        power_socket(tmp_path / "power") as power,
+        board(Loopback(), tmp_path / "bmc", power.path, "vapp2", SECRET) as bmc,
+    ):
+
+        def note_command_lines(action: str, node: str) -> str | None:
+            for path in Path("/proc").glob("[0-9]*/cmdline"):
+                with suppress(OSError):
+                    seen.append(path.read_bytes())
+            return power.obey(action, node)
+
+        power.answer = note_command_lines
+        shared = f'agent="fence_ipmilan" ip="127.0.0.1" ipport="{bmc.port}" username="admin" lanplus="1" cipher="3"'
+        assert fence(tmp_path, victim(f'{shared} password="{SECRET}"', 'action="off"')).ok
+    calls = [line.split(b"\0") for line in seen if f"-p\0{bmc.port}\0".encode() in line]
+    # ipmitool overwrites a password with X once it has started, so it must not have had any.
+    assert {words[words.index(b"-P") + 1] for words in calls} == {b""}
 
 
 def test_fence_apc_snmp_switches_one_outlet_and_gives_it_back(tmp_path: Path) -> None:

@@ -65,6 +65,18 @@ def translate_arguments(arguments: Arguments, metadata: AgentMetadata) -> Transl
     return TranslatedArguments(arguments=tuple(kept), unknown=tuple(unknown))
 
 
+def add_guest_search(arguments: Arguments, metadata: AgentMetadata, victim: str) -> Arguments:
+    """Let fence_pve search all Proxmox hosts for the guest, unless its translated arguments name a host.
+
+    The agent would otherwise take `nodename`, which every agent receives, for that host.
+    """
+    given = dict(arguments)
+    names_host = given.get("pve_node") or given.get("nodename", victim) != victim
+    if metadata.find_parameter("pve_node_auto") is None or "pve_node_auto" in given or names_host:
+        return arguments
+    return (*arguments, ("pve_node_auto", "1"))
+
+
 def _is_on_by_default(parameter: AgentParameter) -> bool:
     """Return True if a boolean parameter is enabled by default."""
     return (parameter.default or "").strip().lower() in _TRUE
@@ -109,7 +121,15 @@ def compute_agent_timeout_ms(arguments: Arguments, metadata: AgentMetadata | Non
         )
         if name.endswith(TIMEOUT_SUFFIXES):
             times[name] = _parse_seconds(value, times.get(name, 0))
+        if _disables_timeout(name, value):
+            return RUN_S_MAX * 1000
     return min(RUN_S_MAX * 1000, max((RUN_S_MIN + sum(times.values())) * 1000, 3 * longest_ms))
+
+
+def _disables_timeout(name: str, value: str) -> bool:
+    """Return True if the fence-agents library takes this setting to mean that it may wait indefinitely."""
+    value = value.strip().lower()
+    return value in _TRUE if name == "disable_timeout" else name in _DEFAULT_TIMEOUTS and value == "0"
 
 
 def _parse_seconds(text: str | None, usual: int) -> int:

@@ -1,6 +1,7 @@
 """Fence devices whose success cannot be verified, so that a check must not call them proven. No I/O is performed.
 
-Source: the agents of fence-agents 4.12.1; docs/reference/fencing-details.md has the results for each.
+Source: the agents of fence-agents 4.12.1, and fence_aws since commit 302baae5;
+docs/reference/fencing-details.md has the results for each.
 """
 
 from standfast.conf.fencing.fence_agent_quirks import agent_name
@@ -25,6 +26,10 @@ def explain_unverified(task: DeviceTask, metadata: AgentMetadata) -> str:
     """Return why a node may still be running after this task has succeeded, or "" if no reason is known."""
     if text := _AGENTS.get(agent_name(task.device.agent)):
         return text
+    if agent_name(task.device.agent) == "fence_aws" and metadata.find_parameter("identity_method"):
+        return (
+            "this version of the agent reports an instance as off while it is stopping, or if it is not found"
+        )
     for key, _ in translate_arguments(task.device.arguments, metadata).arguments:
         if text := _OPTIONS.get(normalize_option_name(key)):
             return f"with {key}, {text}"

@@ -10,14 +10,16 @@ from standfast.conf.syntax.parse import parse
 from standfast.fencing.arguments import (
     RUN_S_MAX,
     RUN_S_MIN,
+    add_guest_search,
     compute_agent_timeout_ms,
     get_configured_action,
     translate_arguments,
 )
 from standfast.fencing.metadata import AgentMetadata, AgentParameter, read_agent_metadata
-from standfast.fencing.method import plan_method_tasks
+from standfast.fencing.method import DeviceTask, plan_method_tasks
 from standfast.fencing.plug_identity import find_other_owner, get_configured_plugs
 from standfast.fencing.record import AGENT_OUTPUT_CHARS_MAX, shorten_agent_output
+from standfast.fencing.unverified import explain_unverified
 from standfast.fencing.watchdog_wait import add_watchdog_arguments, compute_watchdog_wait_s
 from standfast.ids import NodeId
 
@@ -228,6 +230,36 @@ def test_time_limit_follows_from_the_agents_own(
 ) -> None:
     assert compute_agent_timeout_ms(arguments, metadata(), longest_ms) == limit_s * 1000
     assert compute_agent_timeout_ms(arguments, None, longest_ms) == limit_s * 1000
+
+
+@pytest.mark.parametrize("setting", [("power_timeout", "0"), ("disable_timeout", "true")])
+def test_agent_without_a_timeout_gets_the_longest_limit(setting: tuple[str, str]) -> None:
+    assert compute_agent_timeout_ms((setting,), metadata(), 0) == RUN_S_MAX * 1000
+
+
+@pytest.mark.parametrize(
+    ("arguments", "searches"),
+    [
+        ((("nodename", "vapp2"),), True),
+        ((("nodename", "pve1"),), False),
+        ((("pve_node", "pve1"), ("nodename", "vapp2")), False),
+    ],
+)
+def test_fence_pve_searches_for_its_guest_unless_a_host_is_named(arguments, searches: bool) -> None:
+    pve = replace(FULL, parameters=(AgentParameter(name="pve_node_auto"),))
+    assert (("pve_node_auto", "1") in add_guest_search(arguments, pve, "vapp2")) == searches
+    assert add_guest_search(arguments, FULL, "vapp2") == arguments
+
+
+def test_fence_aws_that_reports_a_stopping_instance_as_off_is_unverified() -> None:
+    task = DeviceTask(
+        step=0, device=FenceStep(device="ec2", agent="fence_aws", arguments=()), action="off", confirm=True
+    )
+    later = replace(FULL, parameters=(AgentParameter(name="identity_method"),))
+    assert (explain_unverified(task, FULL), "while it is stopping" in explain_unverified(task, later)) == (
+        "",
+        True,
+    )
 
 
 def test_waiting_time_of_the_agents_own_counts() -> None:

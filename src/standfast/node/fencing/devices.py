@@ -13,7 +13,12 @@ from standfast.conf.host_names import list_fence_hosts
 from standfast.conf.model import Arguments, ClusterNode, FenceMethod, FenceStep
 from standfast.conf.redact import redact_agent_output
 from standfast.errors import RefusedError
-from standfast.fencing.arguments import compute_agent_timeout_ms, get_configured_action, translate_arguments
+from standfast.fencing.arguments import (
+    add_guest_search,
+    compute_agent_timeout_ms,
+    get_configured_action,
+    translate_arguments,
+)
 from standfast.fencing.device_trust import (
     DeviceEvidence,
     explain_distrusted_method,
@@ -46,6 +51,7 @@ from standfast.node.agents.executor import AgentCommand, AgentExecutor, AgentOut
 from standfast.node.agents.installed_fence_agents import FenceAgentCatalog
 from standfast.node.agents.output import extract_last_line
 from standfast.node.agents.password_sources import resolve_passwords
+from standfast.node.fencing.ipmi_password import move_password_to_environment
 from standfast.node.fencing.sbd_disks import SbdDisks
 from standfast.node.fencing.scsi_reservations import find_unreserved_disk
 from standfast.node.services.gate import AgentCallGate
@@ -322,13 +328,17 @@ class FenceDeviceController:
             arguments, metadata, self._longest.get((device.device, action), 0)
         )
         secrets = arguments
+        variables: Arguments = ()
         if metadata is not None:
-            arguments = translate_arguments(arguments, metadata).arguments
+            arguments = add_guest_search(
+                translate_arguments(arguments, metadata).arguments, metadata, nodename
+            )
+            arguments, variables = move_password_to_environment(arguments, metadata)
             if action:
                 arguments = (*arguments, ("action", action))
         order = AgentCommand(
             program=program,
-            environment=self.catalog.environment,
+            environment=(*self.catalog.environment, *variables),
             environment_file=self.catalog.environment_file,
             stdin="".join(f"{name}={value}\n" for name, value in arguments).encode(),
             timeout_ms=limit_ms,
