@@ -7,8 +7,8 @@ from standfast.cluster.forecast.failure_forecast import forecast_failures, forec
 from standfast.cluster.state import ClusterState
 from standfast.cluster.tests.test_request_forecast import ONE, known_after
 from standfast.conf.corosync.timers import compute_detection_delay
-from standfast.conf.messaging import Messaging, QuorumDevice
 from standfast.conf.fencing.self_fencing import find_plan
+from standfast.conf.messaging import Messaging, QuorumDevice
 from standfast.conf.model import Altname, FenceMethod, FenceStep
 from standfast.fencing.device_checks import CheckReport
 from standfast.ids import NodeId
