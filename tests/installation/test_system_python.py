@@ -19,9 +19,12 @@ for kind in sys.argv[1:]:
 """
 
 
-@pytest.mark.parametrize("directory", ["src/standfast/client", "ansible/plugins"])
-def test_syntax_is_that_of_the_oldest_python(directory: str) -> None:
-    files = list((ROOT / directory).rglob("*.py"))
+@pytest.mark.parametrize(
+    "pattern",
+    ["src/standfast/client/**/*.py", "ansible/plugins/**/*.py", "src/**/attributes/pacemaker_client.py"],
+)
+def test_syntax_is_that_of_the_oldest_python(pattern: str) -> None:
+    files = list(ROOT.glob(pattern))
     assert [ast.parse(file.read_text(), file, feature_version=OLDEST) for file in files]
 
 

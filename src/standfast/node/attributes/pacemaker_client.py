@@ -1,6 +1,7 @@
 """Passes one Pacemaker command line to the daemon and prints the answer.
 
 Agents make dozens of calls per action, so this script runs without site-packages and imports as little as possible.
+During a downgrade, the distribution's Python runs it.
 """
 
 import _socket

@@ -1,10 +1,12 @@
 """Serves attribute writes and the emulated Pacemaker commands on the control socket."""
 
+import os
 import shlex
 import shutil
 import sys
 import time
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import override
 
@@ -12,7 +14,7 @@ from msgspec.structs import replace
 
 from standfast.decoding import collapse_to_line
 from standfast.errors import RefusedError
-from standfast.linux.file_replacement import replace_symlink
+from standfast.linux.file_replacement import remove_file, replace_file, replace_symlink
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.attributes import pacemaker_commands as commands
 from standfast.node.attributes.ban_expiry import BanExpiry
@@ -56,6 +58,7 @@ class AttributeSubsystem(Subsystem):
     def __init__(self, runtime: DaemonRuntime, executor: AgentExecutor, gate: CallGate) -> None:
         self._gate = gate
         self._runtime = runtime
+        self._launcher = runtime.setup.paths.state_dir / "pacemaker-command"
         self._writer = AttributeWriter(runtime.dispatcher, runtime.setup.paths)
         self._ban_expiry = BanExpiry(self._writer, runtime.get_participant)
         self._checks = HealthCheckRunner(
@@ -75,7 +78,7 @@ class AttributeSubsystem(Subsystem):
         """Create the command directory and resume the previous daemon's writes."""
         directory = self._runtime.setup.paths.pacemaker_commands
         try:
-            _link_commands(directory)
+            _link_commands(directory, self._launcher)
         except OSError as error:
             self._warn(
                 "",
@@ -92,6 +95,7 @@ class AttributeSubsystem(Subsystem):
         if exit_reason in (Left(), Told(at_once=False)):
             self._writer.discard_own_attributes()
             shutil.rmtree(self._runtime.setup.paths.pacemaker_commands, ignore_errors=True)
+            remove_file(self._launcher)
 
     @override
     def handle_state_change(self) -> None:
@@ -226,12 +230,26 @@ def _is_probing(environment: Mapping[str, str]) -> bool:
     return [environment.get(META_PREFIX + key) for key in ("name", "interval")] == ["monitor", "0"]
 
 
-def _link_commands(directory: Path) -> None:
-    """Fill the command directory with symbolic links, which also work where /run is mounted noexec."""
+def _link_commands(directory: Path, launcher: Path) -> None:
+    """Fill the command directory with symbolic links, which also work where /run is mounted noexec.
+
+    They lead to copies, because a package with another Python removes this one's files before it restarts the daemon.
+    """
     package = Path(commands.__file__).parent
-    targets = {".python": Path(sys.executable), ".client": package / "pacemaker_client.py"}
     directory.mkdir(mode=0o755, exist_ok=True)
-    for name, target in (
-        targets | dict.fromkeys(commands.PROGRAMS, package / "bin/pacemaker-command")
-    ).items():
-        replace_symlink(directory / name, target)
+    replace_symlink(directory / ".python", sys.executable)
+    replace_file(directory / ".client", (package / "pacemaker_client.py").read_bytes(), mode=0o644)
+    program = _copy_program(package / "bin/pacemaker-command", launcher)
+    for name in commands.PROGRAMS:
+        replace_symlink(directory / name, program)
+
+
+def _copy_program(original: Path, copy: Path) -> Path:
+    """Return an executable copy, or the original if the copy's file system is full or mounted noexec."""
+    with suppress(OSError):
+        data = original.read_bytes()
+        if not copy.exists() or copy.read_bytes() != data:
+            replace_file(copy, data, mode=0o755)
+        if os.access(copy, os.X_OK):
+            return copy.absolute()
+    return original
