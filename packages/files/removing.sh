@@ -18,7 +18,7 @@ if head -n 1 "$conf" 2>/dev/null | grep -q '^# Written by Standfast '; then
   fi
 fi
 for guard in /etc/systemd/system/*.d/standfast-guard.conf; do # systemd may start the cluster's units again
-  rm -f "$guard"
+  rm -f "$guard" "${guard%/*}/standfast-replica.conf"
   rmdir "${guard%/*}" 2>/dev/null || true
 done
 systemctl --quiet --no-reload disable standfastd.service @UNITS@ @TEMPLATES@ || true

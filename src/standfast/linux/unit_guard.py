@@ -149,10 +149,19 @@ def _render_guard(properties: _Properties, holders: Collection[str], cluster_con
     )
     for path in (*map(str, permits), f"!{cluster_conf}"):
         lines.append(f"ConditionPathExists=|{path.replace('%', '%%')}")
-    # An upgrade of the distribution moves this module to the directory of another Python version.
-    module = re.sub(r"/python3\.[0-9]+/", "/python3.*/", glob.escape(__file__))
-    lines.append(f"ConditionPathExistsGlob=|!{module.replace('%', '%%')}")
+    lines.append(f"ConditionPathExistsGlob=|!{_format_module_pattern()}")
     return "\n".join((*lines, ""))
+
+
+def _format_module_pattern() -> str:
+    """Return a pattern that matches this module, also after an upgrade to another Python version."""
+    return re.sub(r"/python3\.[0-9]+/", "/python3.*/", glob.escape(__file__)).replace("%", "%%")
+
+
+def _render_dormant_block() -> bytes:
+    """Return an adoption's block that applies only after a downgrade to 0.4.0, which relies on it and has no guards."""
+    comment = "# Written by Standfast: after a downgrade, this file takes the place of the guard."
+    return f"{comment}\n[Unit]\nConditionPathExistsGlob={_format_module_pattern()}\n".encode()
 
 
 def _read_own_conditions(properties: _Properties) -> list[tuple[str, str]]:
@@ -169,18 +178,20 @@ def _write_guards(systemd: Systemd, texts: Mapping[str, str]) -> None:
     """Make these the only guards, and reload systemd if that has changed a file."""
     present = {file.parent.stem: file.read_bytes() for file in UNIT_DIRECTORY.glob(f"*.d/{GUARD}")}
     wanted = {unit: text.encode() for unit, text in texts.items()}
-    blocks = [file for unit in texts if (file := UNIT_DIRECTORY / f"{unit}.d" / ADOPTION_BLOCK).exists()]
+    files = (UNIT_DIRECTORY / f"{unit}.d" / ADOPTION_BLOCK for unit in texts)
+    blocks = [file for file in files if file.exists() and file.read_bytes() != _render_dormant_block()]
     if present == wanted and not blocks:
         return
     try:
         for unit in present.keys() - wanted.keys():
             (UNIT_DIRECTORY / f"{unit}.d" / GUARD).unlink()
+            remove_file(UNIT_DIRECTORY / f"{unit}.d" / ADOPTION_BLOCK)
             with suppress(OSError):  # it may hold other drop-ins
                 (UNIT_DIRECTORY / f"{unit}.d").rmdir()
         for unit, data in wanted.items() - present.items():
             (UNIT_DIRECTORY / f"{unit}.d").mkdir(exist_ok=True)
             replace_file_durably(UNIT_DIRECTORY / f"{unit}.d" / GUARD, data, mode=0o644)
         for file in blocks:
-            file.unlink()
+            replace_file_durably(file, _render_dormant_block(), mode=0o644)
     finally:
         systemd.reload_units()
