@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from packages.contents import AGENT, FILES
+from packages.contents import AGENT, FILES, PREVIOUS_PACKAGES
 from packages.runtime import PYTHON
 from standfast.agents.catalogue import RESOURCE_AGENTS
 from standfast.resources.builtin import NON_OVERRIDABLE_AGENTS
@@ -13,6 +13,7 @@ UNCOMPILE = (
     f"find /usr/lib/standfast/lib \\( -name '*.pyc' ! -name '*.cpython-{PYTHON.replace('.', '')}.pyc'"
     " -o -type d -empty \\) -delete || true"
 )
+UNCACHE = UNCOMPILE.replace("-name '*.pyc'", "-path '*/__pycache__/*'")  # spares what replacing.sh has kept
 _UNLINK = (
     f"find /usr/share/cluster -maxdepth 1 -lname /{AGENT} -delete\n"
     "find /usr/sbin/ -maxdepth 1 -lname /usr/lib/standfast/bin/fence_watchdog -delete"
@@ -30,6 +31,7 @@ def pieces(release: str, folder: Path) -> dict[str, str]:
         "@RELEASE@": release,
         "@PROTOCOL_MIN@": str(PROTOCOL_VERSION_MIN),
         "@CLUSTER_TOO_OLD@": CLUSTER_TOO_OLD,
+        "@PREVIOUS_PACKAGES@": " ".join(PREVIOUS_PACKAGES),
         "@UNCOMPILE@": UNCOMPILE,
         "@UNLINK@": _UNLINK,
         "@AGENTS@": " ".join(_LINKED),

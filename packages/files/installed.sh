@@ -1,6 +1,5 @@
 # Runs after the new files are installed and the old ones removed. Does not start anything that was stopped.
 systemd-sysusers standfast.conf || true
-@UNCOMPILE@
 @UNLINK@
 for agent in @AGENTS@; do # links that no package owns: another one, or an administrator, may have a file of that name
   [ -e "/usr/share/cluster/$agent.sh" ] || ln -s /usr/lib/standfast/agent "/usr/share/cluster/$agent.sh" || true
@@ -30,3 +29,4 @@ elif [ -d /run/systemd/system ]; then
     systemctl try-restart "$unit" || true
   done
 fi
+@UNCOMPILE@

@@ -17,3 +17,10 @@ if [ -x /usr/lib/standfast/bin/standfast ]; then
     exit 1
   fi
 fi
+# The daemon of 0.4.0 must fence until its restart. Python imports bytecode that lies in the place of a deleted module.
+for package in . conf @PREVIOUS_PACKAGES@; do
+  for file in /usr/lib/standfast/lib/python3.1[1-4]/site-packages/standfast/"$package"/__pycache__/*.pyc; do
+    name="${file##*/}"
+    [ ! -f "$file" ] || ln -f "$file" "${file%/__pycache__/*}/${name%%.*}.pyc" || true
+  done
+done
