@@ -20,7 +20,7 @@ import pytest
 from tests.corosync.booted import ROOT, BootedMachine, reason_against, some_machines
 from tests.fencing import bmc
 from tests.support.distribution import DISTRIBUTION
-from tests.support.releases import COMMITS, has_history
+from tests.support.releases import COMMITS, PREVIOUS, has_history
 from tests.support.waiting import eventually
 
 BMC_PASSWORD = "s3cret"
@@ -51,11 +51,11 @@ def build_package(directory: Path, *options: str) -> Path:
     return _copy_package(_build_current_package(*options), directory)
 
 
-def build_previous_package(directory: Path) -> Path:
-    """Put the previous release's package into a directory, as that release's own packaging code builds it."""
+def build_previous_package(directory: Path, release: int = PREVIOUS) -> Path:
+    """Put an earlier release's package into a directory, as that release's own packaging code builds it."""
     if not has_history():
         pytest.skip("needs the previous release; run: git fetch --unshallow")
-    return _copy_package(_build_previous_package(), directory)
+    return _copy_package(_build_previous_package(release), directory)
 
 
 def _copy_package(built: TemporaryDirectory[str], directory: Path) -> Path:
@@ -73,7 +73,7 @@ def _build_current_package(*options: str) -> TemporaryDirectory[str]:
 
 
 @cache
-def _build_previous_package() -> TemporaryDirectory[str]:
+def _build_previous_package(release: int) -> TemporaryDirectory[str]:
     built = TemporaryDirectory(prefix="standfast-deb-", dir="/var/tmp")
     with TemporaryDirectory() as source, TemporaryDirectory() as installed:
         environ = os.environ | _UNCOMPRESSED | {"PYTHONPATH": f"{source}/src:{installed}"}
@@ -87,7 +87,7 @@ def _build_previous_package() -> TemporaryDirectory[str]:
         )
         for command in (
             ("git", "clone", "--quiet", "--shared", "--no-checkout", ROOT, "."),
-            ("git", "checkout", "--quiet", COMMITS[max(COMMITS)]),
+            ("git", "checkout", "--quiet", COMMITS[release]),
             (sys.executable, "-m", "pip", *install),  # the packaging reads the dependencies from the metadata
             (sys.executable, "-m", "packages", DISTRIBUTION, "--into", f"{built.name}/dist"),
         ):

@@ -52,6 +52,11 @@ class FreshCluster:
             f"echo {SIMULATED_VARIABLE}={self._directory}/$(hostname).sock >>/etc/default/standfast"
         )
 
+    def cut_power(self, node: BootedMachine) -> None:
+        """Power a machine off, with its watchdog."""
+        self._watchdogs[node].close()
+        node.cut_power()
+
     def boot_after_reset(self, node: BootedMachine) -> None:
         self._connect_watchdog(node)
         node.power_on()
@@ -89,8 +94,7 @@ class FreshCluster:
     def measure_failover_s(self, client: Client) -> float:
         """Cut the power of the holder, wait until another node serves the client, and return the outage."""
         holder, began_s = self.find_holder(), time.monotonic()
-        self._watchdogs[holder].close()
-        holder.cut_power()
+        self.cut_power(holder)
         await_answers(client)
         assert self.find_holder() is not holder
         return client.measure_outage_s(began_s)

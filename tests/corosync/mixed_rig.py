@@ -32,10 +32,11 @@ class Releases:
         self.python = folder / "venv/bin/python"
         packages = folder / f"venv/lib/python{sys.version_info.major}.{sys.version_info.minor}/site-packages"
         (packages / "installed.pth").write_text(f"{INSTALLED}\n{sysconfig.get_path('purelib')}\n")
-        for name in COMMANDS:
+        entry_points = {name: ("cli.start", name) for name in COMMANDS}
+        for name, (module, main) in (entry_points | {"standfast-ricci": ("ricci.program", "run")}).items():
             program = self.python.with_name(name)
             program.write_text(
-                f"#!{self.python}\nfrom standfast.cli.start import {name}\nraise SystemExit({name}())\n"
+                f"#!{self.python}\nfrom standfast.{module} import {main}\nraise SystemExit({main}())\n"
             )
             program.chmod(0o755)
 

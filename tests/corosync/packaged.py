@@ -54,6 +54,16 @@ def type_in(machine: BootedMachine, block: str, folder: str = str(ROOT)) -> str:
     return machine.must("bash", "-ec", f"cd {folder}\n{block}", timeout_s=TYPED_S_MAX)
 
 
+def check_new_service(creator: BootedMachine, runner: BootedMachine) -> None:
+    """Create a service on one node, run it on another, and delete it there."""
+    address = "10.77.0.151"
+    create = f"standfast service create extra requires=quorum --wait --resource ip address={address}/24"
+    type_in(creator, f"{create}\nclusvcadm -d extra\nclusvcadm -e extra -m {runner.name}", "/root")
+    assert address in runner.must("ip", "address")
+    type_in(runner, "standfast service delete extra --yes --wait", "/root")
+    assert address not in runner.must("ip", "address")
+
+
 def install(machines: Sequence[BootedMachine], checkout: str = str(ROOT)) -> None:
     """Install the package from a checkout, as docs/start/installation.md says.
 

@@ -1,5 +1,6 @@
 """Real daemons of this release and the previous one on corosync: upgrades, downgrades, fencing, and the floor."""
 
+import json
 from collections.abc import Iterator
 from contextlib import ExitStack
 from functools import partial
@@ -137,7 +138,10 @@ def test_older_cluster_refuses_the_package_and_the_restart_and_upgrades_after_a_
         assert "member.away" not in rig.log()
 
         (other,) = rig.others(owner)
-        mixed.typed(other, "standfast cluster stop --yes")
+        mixed.typed(other, "setsid standfast-ricci </dev/null >/dev/null 2>&1 &")
+        eventually(lambda: mixed.typed(other, "sleep 0.5; ss -Hltn sport 11111"), what="the management agent")
+        code = json.loads(mixed.typed(other, "standfast node pair --json"))["code"]
+        mixed.typed(owner, f"standfast cluster stop --yes --pair {other}={code}")  # as the refusal advises
         eventually(lambda: all(rig.status(name) is None for name in rig.names), what="the end of all daemons")
         assert run_package_check(mixed, other) == "accepted\n"
         mixed.start(CURRENT)

@@ -3,9 +3,10 @@
 import re
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -24,6 +25,7 @@ from tests.corosync.fresh_cluster import ADDRESS, FreshCluster, await_answers, f
 from tests.corosync.packaged import (
     APT,
     YES,
+    check_new_service,
     configure,
     prepare_machine,
     type_in,
@@ -38,9 +40,11 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 Machines = tuple[BootedMachine, BootedMachine]
 SITE = '<service name="site"><process name="worker" command="/root/worker"/></service>'
+CREATE_SITE = "standfast service create site --resource process name=worker command=/root/worker"
 UNITS = ("standfastd", "standfast-ricci", "standfast-console")
 HASTY = "[Login]\nInhibitDelayMaxSec=30\n"  # as the package unattended-upgrades has it
 SERVE_PAGE = "systemd-run python3 -m http.server 80 --directory /usr/share/doc/standfast"
+DOWNGRADE = "dpkg --install previous/*.deb"
 FAILOVER_S_MAX = 30  # several times what an idle machine needs
 WATCHDOG_FAILOVER_S_MAX = 70
 MOVE_S_MAX = 10
@@ -214,12 +218,12 @@ def traces(machine: BootedMachine) -> set[str]:
 
 @pytest.mark.long
 def test_previous_package_is_upgraded_restored_and_removed(package: Path, previous: Path) -> None:
-    upgrade, downgrade = read_example("upgrade-package"), "dpkg --install previous/*.deb"
+    upgrade = read_example("upgrade-package")
     with fresh_machines({"/root/previous": previous, "/root": package}) as machines:
         before, corosync_conf = traces(machines[0]), machines[0].must(*SHOW_COROSYNC_CONF)
         for machine in machines:
             machine.write("/etc/systemd/logind.conf.d/unattended.conf", HASTY)
-            type_in(machine, downgrade, "/root")
+            type_in(machine, DOWNGRADE, "/root")
             machine.write(APT, YES)
             configure(machine, CONF.format(services=SITE))
             machine.must("standfast", "node", "start", "--no-wait")
@@ -262,7 +266,7 @@ def test_previous_package_is_upgraded_restored_and_removed(package: Path, previo
         other.write("/etc/cluster/cluster.conf", conf)
         for machine in machines:
             machine.must("/usr/bin/python3", "-I", "-c", "from standfast.client import Client")
-            assert "has restarted" in type_in(machine, downgrade, "/root")
+            assert "has restarted" in type_in(machine, DOWNGRADE, "/root")
         await_health(node)
         assert not node.seen("/usr/lib/standfast/lib/python3.15").exists()
         assert "has restarted" in type_in(node, upgrade, "/root")
@@ -384,7 +388,7 @@ def test_readme_leads_to_a_failover_of_postgresql(package: Path) -> None:
 
 
 def install_previous(cluster: FreshCluster) -> None:
-    cluster.run_on_all("dpkg --install previous/*.deb")
+    cluster.run_on_all(DOWNGRADE)
     for node in cluster.nodes:
         node.write(APT, YES)  # permits upgrades
 
@@ -395,44 +399,53 @@ def await_health(node: BootedMachine) -> None:
     )
 
 
-def check_upgrade(cluster: FreshCluster, client: Client, *finishing: str) -> None:
-    """Upgrade every node, the holder first, and run the commands that finish the upgrade. The address never moves."""
+def change_release(
+    cluster: FreshCluster,
+    client: Client,
+    command: str,
+    while_mixed: Callable[[BootedMachine], None] = lambda _node: None,
+) -> None:
+    """Install a package on every node, the holder first. The address never moves, and every request is served.
+
+    `while_mixed` is called with a node that still has the other release.
+    """
     holder, failed_s = cluster.find_holder(), client.failed_s
-    cluster.run_on_all("systemd-run --property=StandardOutput=file:/run/addresses ip -4 monitor address")
-    type_in(holder, "standfast cluster backup /root/before-upgrade.tar.gz", "/root")
-    for node in sorted(cluster.nodes, key=lambda node: node is not holder):
-        assert "has restarted" in type_in(node, read_example("upgrade-package"), "/root")
-    others = ", ".join(node.name for node in cluster.nodes if node is not holder)
-    assert f"{others}: same version" in holder.must("standfast", "cluster", "version")
-    type_in(holder, "\n".join(finishing), "/root")
+    others = [node for node in cluster.nodes if node is not holder]
+    monitor = "systemd-run --property=StandardOutput=truncate:/run/addresses ip -4 monitor address"
+    cluster.run_on_all(monitor)
+    assert "has restarted" in type_in(holder, command, "/root")
+    check_new_service(holder, others[0])
+    check_new_service(others[0], holder)
+    while_mixed(others[-1])
+    for node in others:
+        assert "has restarted" in type_in(node, command, "/root")
+    names = ", ".join(node.name for node in others)
+    assert f"{names}: same version" in holder.must("standfast", "cluster", "version")
     await_health(holder)
     await_answers(client)
-    assert (client.failed_s, cluster.find_holder(), cluster.resets) == (failed_s, holder, [])
+    assert (client.failed_s, cluster.find_holder()) == (failed_s, holder)
     for node in cluster.nodes:
-        assert ("Deleted" if node is holder else ADDRESS) not in node.must("cat", "/run/addresses")
-        assert "Traceback" not in node.journal()
+        changes = node.run("cat", "/run/addresses").stdout
+        assert not re.findall(f"Deleted.*{ADDRESS}" if node is holder else ADDRESS, changes)
+        assert not re.findall(r".*(?:agent\.failed|Traceback).*", node.journal())
 
 
 def list_false_alarms(alerts: list[Alert]) -> list[str]:
-    """Return the alerts other than those that the manual and the release notes announce for an upgrade."""
-    return [
-        one.text for one in alerts if not re.search("different releases|the watchdog lease lasts", one.text)
-    ]
+    """Return the alerts other than the one that the manual announces for an upgrade."""
+    return [alert.text for alert in alerts if "different releases" not in alert.text]
 
 
 @pytest.mark.long
-def test_upgrade_does_not_interrupt_a_floating_address(package: Path, previous: Path) -> None:
+def test_upgrade_and_downgrade_do_not_interrupt_an_address(package: Path, previous: Path) -> None:
     with fresh_cluster({"/root": package, "/root/previous": previous}, 2) as cluster:
         install_previous(cluster)
         cluster.run_on_all(SERVE_PAGE)
         type_in(cluster.nodes[0], read_readme("address"), "/root")
         alerts, client = cluster.add_webhook(), cluster.start_client("nginx")
+        type_in(cluster.nodes[0], "standfast cluster backup /root/before-upgrade.tar.gz", "/root")
 
-        check_upgrade(cluster, client)
-        holder = cluster.find_holder()
-        eventually(
-            lambda: ADDRESS in holder.must("ip", "-4", "address", "show", "dynamic"), what="a lifetime"
-        )
+        change_release(cluster, client, read_example("upgrade-package"))
+        change_release(cluster, client, DOWNGRADE)
         assert list_false_alarms(alerts) == []
 
         check_failover(cluster, client, FAILOVER_S_MAX)
@@ -452,18 +465,39 @@ def check_drill(cluster: FreshCluster, node: BootedMachine, client: Client) -> N
     assert client.failed_s == failed_s
 
 
+def check_fencing(cluster: FreshCluster, victim: BootedMachine) -> None:
+    """Disconnect a node that runs the service "site". It must have reset before the service starts elsewhere."""
+
+    def has_failed_over() -> bool:
+        others = (node for node in cluster.nodes if node is not victim)
+        return any(node.run("sh", "-c", "sleep 1; pgrep -xf 'sleep infinity'").stdout for node in others)
+
+    holder, resets = cluster.find_holder(), list(cluster.resets)
+    type_in(holder, f"clusvcadm -d site\nclusvcadm -e site -m {victim.name}", "/root")
+    victim.unplug()
+    eventually(has_failed_over, what="the failover", within_s=2 * WATCHDOG_FAILOVER_S_MAX)
+    assert cluster.resets == [*resets, victim.name]
+    cluster.boot_after_reset(victim)
+    eventually(
+        lambda: holder.must("sh", "-c", "sleep 1; clustat").count(", rgmanager") == 3, what="its return"
+    )
+
+
 @pytest.mark.long
 @pytest.mark.timeout(1500)
-def test_upgrade_resets_no_node_with_watchdog_fencing(package: Path, previous: Path) -> None:
+def test_upgrade_and_downgrade_reset_only_lost_nodes(package: Path, previous: Path) -> None:
     create_service = read_readme("fencing").replace("\\\n", "").splitlines()[-1]
     with fresh_cluster({"/root": package, "/root/previous": previous}, 3) as cluster:
         install_previous(cluster)
         cluster.add_watchdogs()
         setup = "standfast cluster setup shop vapp1 vapp2 vapp3 --watchdog --yes"
-        type_in(cluster.nodes[0], f"{setup}\n{create_service}", "/root")
+        type_in(cluster.nodes[0], f"{setup}\n{create_service}\n{CREATE_SITE}", "/root")
         alerts, client = cluster.add_webhook(), cluster.start_client("nginx")
 
-        check_upgrade(cluster, client, "standfast fence device set watchdog lease_margin=auto")
+        change_release(cluster, client, read_example("upgrade-package"), partial(check_fencing, cluster))
+        (victim,) = cluster.resets
+        assert [text for text in list_false_alarms(alerts) if not re.search(f"{victim}|site", text)] == []
+        cluster.resets.clear()
 
         holder, began_s = cluster.find_holder(), time.monotonic()
         for node in sorted(cluster.nodes, key=lambda node: node is holder):
@@ -473,9 +507,10 @@ def test_upgrade_resets_no_node_with_watchdog_fencing(package: Path, previous: P
         await_health(holder)
         outage_s = client.measure_outage_s(began_s)
         print(f"longest pause while each node is stopped and started: {outage_s:.1f} s")
-        assert (outage_s < MOVE_S_MAX, cluster.resets, list_false_alarms(alerts)) == (True, [], [])
-
+        assert (outage_s < MOVE_S_MAX, cluster.resets) == (True, [])
         check_drill(cluster, holder, client)
+
+        # The watchers of this release outlive the downgrade.
+        change_release(cluster, client, DOWNGRADE, partial(check_fencing, cluster))
         check_failover(cluster, client, WATCHDOG_FAILOVER_S_MAX)
-        assert cluster.resets == [holder.name]
-        assert list_false_alarms(alerts)
+        assert len(cluster.resets) == 2

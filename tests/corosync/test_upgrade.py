@@ -1,4 +1,4 @@
-"""A cluster is upgraded from the oldest release while its service runs, node after node, as the manual says."""
+"""A cluster is upgraded with pip from the previous release while its service runs, node after node, as the manual says."""
 
 import re
 from collections.abc import Iterator
@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 from tests.corosync.booted import CONF, BootedMachine, two_machines
-from tests.corosync.packaged import configure, install, install_units, released_source, type_in
+from tests.corosync.packaged import configure, install, install_units, type_in
 from tests.manual.pages import read_example
+from tests.support.releases import PREVIOUS, extract_release
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900), pytest.mark.long]
@@ -33,8 +34,8 @@ esac
 
 @pytest.fixture(name="machines")
 def _machines(tmp_path: Path) -> Iterator[tuple[BootedMachine, BootedMachine]]:
-    """Two nodes of the oldest release, with the service on one of them; the first one's daemon runs without a unit."""
-    released = released_source(tmp_path / "released")
+    """Two nodes of the previous release, with the service on one of them; the first one's daemon runs without a unit."""
+    released = extract_release(PREVIOUS, tmp_path / "released")
     with two_machines() as machines:
         for machine in machines:
             machine.install_system()
@@ -59,14 +60,6 @@ def owner(node: BootedMachine) -> str:
     return "" if found is None else found[1]
 
 
-def timers(machines: tuple[BootedMachine, BootedMachine]) -> list[str]:
-    """After how long each corosync takes the token for lost."""
-    return [
-        machine.must("corosync-cmapctl", "-g", "runtime.config.totem.token").split()[-1]
-        for machine in machines
-    ]
-
-
 def test_service_continues_while_its_cluster_is_upgraded(
     machines: tuple[BootedMachine, BootedMachine],
 ) -> None:
@@ -84,30 +77,15 @@ def test_service_continues_while_its_cluster_is_upgraded(
 
     type_in(other, upgrade)
     eventually(lambda: both_see(node.name), what="nodes of both releases agree")
-    assert timers(machines) == ["10000", "10000"]  # the older release's, where the file says nothing
     type_in(node, upgrade)
     eventually(lambda: both_see(node.name), what="it is adopted")
     assert starts() == 1
-    eventually(lambda: timers(machines) == ["3000", "3000"], what="the new release's token is in force")
-    for machine in machines:
-        assert machine.must("corosync-cmapctl", "-g", "runtime.config.totem.seqno_unchanged_const").endswith(
-            "= 10\n"
-        )
     assert [machine.unit("standfastd", "ActiveState") for machine in machines] == ["active", "active"]
-
-    found = f"service:site was running on {node.name}"  # by the older release, which kept no ledger
-    for machine in machines:
-        eventually(
-            lambda m=machine: found in m.run("standfast", "why", "--at", "0s").stdout,
-            what="its place is known",
-        )
 
     node.must("clusvcadm", "-r", "site", "-m", other.name)
     eventually(lambda: both_see(other.name), what="both see it there")
     assert starts() == 2
-    by_hand = (
-        r"fence\.would-fail .*fence_manual"  # the older release says so, where it gets to check its devices
-    )
+    by_hand = r"fence\.would-fail .*fence_manual"
     trouble = re.compile(
         rf" (WARNING|ERROR) (?!config\.finding|memory\.|member\.away|daemon\.woke|{by_hand})"
     )

@@ -1,4 +1,4 @@
-"""A cluster with replicated PostgreSQL is upgraded from the previous release's package while a client writes."""
+"""Replicated PostgreSQL goes from the previous release's package to this one and back, while a client writes."""
 
 import json
 import re
@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from tests.corosync.administered import build_package, build_previous_package
 from tests.corosync.booted import CONF, BootedMachine, some_machines
-from tests.corosync.packaged import APT, YES, configure, prepare_machine, type_in
+from tests.corosync.packaged import APT, YES, check_new_service, configure, prepare_machine, type_in
 from tests.manual.pages import read_example
 from tests.postgresql.test_postgresql_units import ADDRESS, DEBIAN, query, shell, wait_for_status
 from tests.processes.agents.ocf_cluster import MARKS, WAIT_S_MAX
@@ -84,7 +84,8 @@ def wait_for_writes(client: BootedMachine, count: int) -> None:
 
 
 @pytest.mark.parametrize("requires", CONFS)
-def test_one_session_writes_throughout_the_upgrade(
+@pytest.mark.timeout(1500)
+def test_one_session_writes_throughout_the_upgrade_and_the_downgrade(
     requires: str, packages: dict[str, Path], capsys: pytest.CaptureFixture[str]
 ) -> None:
     with some_machines(CONFS[requires].count("<clusternode ")) as machines:
@@ -99,16 +100,22 @@ def test_one_session_writes_throughout_the_upgrade(
         standby.must("systemd-run", "--unit=writer", "--description=writer", "sh", "-c", WRITER)
         wait_for_writes(standby, 5)
 
-        for upgraded in reversed(machines):
-            print(type_in(upgraded, read_example("upgrade-package"), "/root"))
-            wait_for_cluster(upgraded, len(machines), CURRENT if upgraded is primary else PREVIOUS)
-            wait_for_writes(standby, 400)  # longer than a monitor interval and than stall_timeout
-            for machine in machines:
-                wait_for_status(machine, "Failover safe")
-            assert query(primary, DEBIAN, REPLICATION) == sender
+        for command, protocols in (
+            (read_example("upgrade-package"), (PREVIOUS, CURRENT)),
+            ("dpkg --install previous/*.deb", (PREVIOUS, PREVIOUS)),
+        ):
+            for changed in reversed(machines):
+                print(type_in(changed, command, "/root"))
+                wait_for_cluster(changed, len(machines), protocols[changed is primary])
+                if changed is standby:
+                    check_new_service(standby, primary)
+                wait_for_writes(standby, 400)  # longer than a monitor interval and than stall_timeout
+                for machine in machines:
+                    wait_for_status(machine, "Failover safe")
+                assert query(primary, DEBIAN, REPLICATION) == sender
+            others = ", ".join(machine.name for machine in machines[1:])
+            assert f"{others}: same version" in primary.must("standfast", "cluster", "version")
 
-        others = ", ".join(machine.name for machine in machines[1:])
-        assert f"{others}: same version" in primary.must("standfast", "cluster", "version")
         assert standby.unit("writer", "ActiveState") == "active"
         standby.must("systemctl", "stop", "writer")
         rows, pause_s = read_acknowledged(standby), float(query(primary, DEBIAN, LONGEST_PAUSE) or "inf")
@@ -117,10 +124,15 @@ def test_one_session_writes_throughout_the_upgrade(
         assert pause_s < 10
         for machine, offset in zip(machines, logged, strict=True):
             journal = machine.journal()[offset:]
-            assert not re.findall(r".*(?:operation=(?:start|stop|promote|demote)|Traceback).*", journal)
+            found = re.findall(r".*(?:operation=(?:start|stop|promote|demote)|Traceback).*", journal)
+            assert [line for line in found if "service:extra" not in line] == []
 
         shell(primary, "standfast service move postgresql vapp2")
         wait_for_status(standby, "Failover safe")
         assert query(standby, DEBIAN, "select pg_is_in_recovery()") == "f"
         count = f"select count(*) from t where n in ({','.join(rows)})"
         assert query(primary, DEBIAN, count, "-h", ADDRESS) == str(len(rows))
+
+        # The distribution's unit must not start a second server at the next boot.
+        shell(primary, "standfast node stop; systemctl start postgresql postgresql@15-main || true")
+        assert primary.run("pgrep", "-x", "postgres").stdout == ""
