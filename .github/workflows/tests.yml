@@ -31,11 +31,11 @@ jobs:
         run: |
           apt-get update
           apt-get install --yes --no-install-recommends ca-certificates git python3
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the upgrade tests run earlier releases
           persist-credentials: false
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - name: Take ownership of the checkout # otherwise Git refuses it, and ./run builds elsewhere
@@ -43,7 +43,7 @@ jobs:
       - run: ${{ inputs.command }}
         timeout-minutes: ${{ inputs.minutes }}
       - if: always() # a run that passes can have FLAKY verdicts
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: ${{ inputs.name }}
           path: build/ci
