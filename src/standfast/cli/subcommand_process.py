@@ -2,11 +2,10 @@
 
 import json
 import subprocess
-import sys
 from collections.abc import Sequence
 
 from standfast.command_line.table import get_module_name
-from standfast.linux.programs import run_program
+from standfast.linux.programs import build_module_command, run_program
 
 
 def run_subcommand_process(name: str, arguments: Sequence[str]) -> str:
@@ -33,8 +32,8 @@ def spawn_detached_subcommand(name: str, arguments: Sequence[str]) -> None:
     )
 
 
-def _build_command(name: str) -> list[str]:
-    return [sys.executable, "-m", get_module_name(f"standfast {name}"), "--json"]
+def _build_command(name: str) -> tuple[str, ...]:
+    return build_module_command(get_module_name(f"standfast {name}"), "--json")
 
 
 def _extract_final_error(output: str) -> str:

@@ -9,7 +9,6 @@ import os
 import re
 import socket
 import ssl
-import sys
 from collections.abc import Mapping
 from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
@@ -21,6 +20,7 @@ from standfast.decoding import UnreadableError, from_json
 from standfast.errors import StandfastError
 from standfast.lab.cluster import Lab, fetch_pairing_code
 from standfast.lab.layout import get_network
+from standfast.linux.programs import build_module_command
 
 HOST, PORT = "127.0.0.1", 8084
 ANSWER_S = 60.0
@@ -39,9 +39,7 @@ def start_console(lab: Lab) -> str:
         with os.fdopen(readable, encoding="utf-8", errors="replace") as printed:
             command = (
                 "nohup",
-                sys.executable,
-                "-m",
-                "standfast.console",
+                *build_module_command("standfast.console"),
                 "--listener",
                 "0",
                 "--data",
@@ -64,7 +62,7 @@ def start_console(lab: Lab) -> str:
     except (OSError, HTTPException, UnreadableError) as failure:
         raise StandfastError(f"the console is not responding: {failure}", code="lab-console") from failure
     login = lab.core.run(
-        [sys.executable, "-m", "standfast.console", "--data", str(data), "--login"], check=True
+        build_module_command("standfast.console", "--data", str(data), "--login"), check=True
     )
     return login.stdout.strip()
 

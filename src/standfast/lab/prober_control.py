@@ -1,7 +1,6 @@
 """Runs a prober on the lab's client machine and collects its results."""
 
 import os
-import sys
 import threading
 import time
 from collections.abc import Callable
@@ -10,6 +9,7 @@ from typing import Self
 from standfast.errors import StandfastError
 from standfast.lab.cluster import Lab
 from standfast.lab.probe_results import Probe, decode_probe
+from standfast.linux.programs import build_module_command
 
 PROBES_MAX = 1_000_000  # the oldest probes are dropped first
 _END_S_MAX = 10.0
@@ -27,9 +27,7 @@ class ProberSession:
         self._probes: list[Probe] = []
         stop_in, self._stop = os.pipe()
         told, tell = os.pipe()
-        command = (
-            sys.executable,
-            "-m",
+        command = build_module_command(
             "standfast.lab.prober",
             address or network.service_address,
             str(port or network.web_port),

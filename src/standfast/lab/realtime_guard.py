@@ -16,6 +16,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from standfast.linux.process_table import describe_process, list_process_tree, read_proc_file
+from standfast.linux.programs import build_module_command
 
 INTERVAL_S = 2.0
 CORES_MAX = 0.4  # for all real-time processes of one lab, so that four labs cannot fill two cores
@@ -24,7 +25,7 @@ CORES_MAX = 0.4  # for all real-time processes of one lab, so that four labs can
 @contextmanager
 def guard_realtime_processes() -> Iterator[None]:
     """Within the block, move this process's descendants to normal scheduling whenever they exceed CORES_MAX."""
-    command = (sys.executable, "-m", "standfast.lab.realtime_guard")
+    command = build_module_command("standfast.lab.realtime_guard")
     with subprocess.Popen(command, stdin=subprocess.PIPE, start_new_session=True) as guard:
         try:
             yield

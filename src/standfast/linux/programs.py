@@ -7,6 +7,7 @@ import pwd
 import selectors
 import signal
 import subprocess
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -44,6 +45,15 @@ class RunOptions(TypedDict, total=False):
     kills_group: bool  # its children are killed with it; see `start_process_group`
     bytes_max: int | None  # of its output; OUTPUT_BYTES_MAX by default
     watch: Callable[[], None] | None  # called while the program is silent; an exception ends the run
+
+
+def build_module_command(module: str, *arguments: str) -> tuple[str, ...]:
+    """Return the command that runs a module of Standfast in a child of a command.
+
+    The child imports nothing from the user's working directory. If this process ignores the PYTHON* variables, as the
+    package's commands do, so does the child.
+    """
+    return (sys.executable, "-I" if sys.flags.isolated else "-P", "-m", module, *arguments)
 
 
 def run_binary_program(

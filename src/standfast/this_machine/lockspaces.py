@@ -8,7 +8,6 @@ import re
 import shutil
 import socket
 import subprocess
-import sys
 import time
 import weakref
 from collections.abc import Iterable, Iterator, Mapping
@@ -21,7 +20,7 @@ from msgspec.structs import replace
 from standfast.conf.model import Cluster
 from standfast.linux import gfs2_disk
 from standfast.linux.mount_table import Mount, list_mounts
-from standfast.linux.programs import try_program
+from standfast.linux.programs import build_module_command, try_program
 from standfast.this_machine.dlm_state import DlmFiles
 from standfast.wire.gfs2_journals import describe_missing_journals
 from standfast.wire.gfs2_withdrawal import WITHDRAWAL_REMEDY
@@ -232,7 +231,7 @@ class JournalReader:
         self._socket, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
         weakref.finalize(self, self._socket.close)
         with theirs:
-            command = (sys.executable, "-m", gfs2_disk.__name__, device)
+            command = build_module_command(gfs2_disk.__name__, device)
             self.child = subprocess.Popen(
                 command, stdin=theirs.fileno(), stdout=theirs.fileno(), stderr=subprocess.DEVNULL, cwd="/"
             )

@@ -6,7 +6,6 @@ import resource
 import shutil
 import stat
 import subprocess
-import sys
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from fnmatch import fnmatch
@@ -32,7 +31,7 @@ from standfast.conf.model import Cluster
 from standfast.conf.own_node import find_own_node
 from standfast.conf.redact import collect_secrets
 from standfast.conf.syntax.document import Document, Element, walk
-from standfast.linux.programs import run_program
+from standfast.linux.programs import build_module_command, run_program
 from standfast.linux.unit_guard import GUARD, read_local_config
 from standfast.resources.builtin import DECLARATIONS
 from standfast.resources.drbd_config import LINBIT_AGENT
@@ -202,7 +201,7 @@ def _probe_path_mtu(path: str, nodeid: int) -> tuple[MtuProblem, ...]:
     """Find the paths that drop large packets. Uses a subprocess, because commands must not import daemon code."""
     try:
         done = run_program(
-            (sys.executable, "-m", "standfast.node.corosync.packet_size", path, str(nodeid)),
+            build_module_command("standfast.node.corosync.packet_size", path, str(nodeid)),
             timeout_s=MTU_PROBE_S_MAX,
         )
         return json.decode(done.stdout, type=tuple[MtuProblem, ...]) if done.returncode == 0 else ()

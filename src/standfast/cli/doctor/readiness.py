@@ -1,6 +1,5 @@
 """Shows in `standfast doctor` what the readiness checker finds on this node."""
 
-import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 
@@ -8,7 +7,7 @@ from standfast.cli.doctor.findings import Finding, Grade
 from standfast.conf.model import Cluster, walk_resources
 from standfast.decoding import from_json
 from standfast.errors import UnreachableError
-from standfast.linux.programs import try_program
+from standfast.linux.programs import build_module_command, try_program
 from standfast.operations.daemon_client import ANSWER_S_MAX, DaemonRequestSender, extract_status
 from standfast.wire.control.protocol import GetStatus, Status
 from standfast.wire.control.readiness import ANSWER_MARGIN_S, CHECK_S_MAX, CheckReadiness, NodeFinding
@@ -43,7 +42,7 @@ def run_checker(conf_path: str, node: str, environ: Mapping[str, str]) -> Result
     output = ""
     for words in (("standfast.node.offline.readiness", conf_path, node), (CHECKER_MODULE,)):
         done = try_program(
-            (sys.executable, "-m", *words),
+            build_module_command(*words),
             timeout_s=CHECK_S_MAX + ANSWER_MARGIN_S,
             env=environ,
             stdin=output.encode(),

@@ -2,7 +2,6 @@
 
 import gzip
 import subprocess
-import sys
 import tempfile
 import time
 import zlib
@@ -14,6 +13,7 @@ from msgspec import Struct
 
 from standfast.conf.redact import is_mask
 from standfast.conf.redact_output import list_secret_encodings
+from standfast.linux.programs import build_module_command
 
 WORD_LENGTH_MIN = 8  # shorter passwords cannot be distinguished from ordinary text
 COPY_S_MAX = 300.0  # timeout for creating the copy
@@ -41,7 +41,7 @@ class RecordCopyProcess:
         words = ("--share", str(self._copy), "--since", start, "--hide", "-")
         with self._stderr_path.open("wb") as said:
             self._process = subprocess.Popen(
-                (sys.executable, "-m", "standfast.replay", *words),
+                build_module_command("standfast.replay", *words),
                 env=dict(environ),
                 stdin=subprocess.PIPE,
                 stdout=subprocess.DEVNULL,
