@@ -67,6 +67,16 @@ print(stored)"""
     assert (verify_password("a new secret", stored), verify_password("wrong", stored)) == (True, False)
 
 
+def test_doctor_accepts_an_openssl_in_fips_mode(tmp_path: Path) -> None:
+    flag = tmp_path / "proc/sys/crypto/fips_enabled"
+    flag.parent.mkdir(parents=True)
+    flag.write_text("1\n")
+    program = f"""from pathlib import Path
+from standfast.cli.doctor.security_checks import check_security_modes
+print(*(finding.grade for finding in check_security_modes(None, Path("{tmp_path}"))))"""
+    assert run_restricted(program, tmp_path) == "ok"
+
+
 def test_boot_server_explains_why_it_cannot_verify_images(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(hashlib, "new", refuse)
     with pytest.raises(StandfastError, match="FIPS mode forbids"):

@@ -6,6 +6,6 @@ from pathlib import Path
 MARKER = "lib/libssl.sf.3"  # below the interpreter's prefix; packages/runtime.py gives it this name
 
 
-def is_runtime_bundled(root: Path = Path("/")) -> bool:
+def is_runtime_bundled() -> bool:
     """Return whether this process runs on that Python, rather than on one that the administrator has installed."""
-    return (root / sys.base_prefix.lstrip("/") / MARKER).exists()
+    return Path(sys.base_prefix, MARKER).exists()

@@ -1,6 +1,5 @@
 """What the doctor reports about SELinux and FIPS mode."""
 
-import sys
 from pathlib import Path
 
 import pytest
@@ -9,7 +8,6 @@ from msgspec.structs import replace
 from standfast.cli.doctor.node_checks import run_node_checks
 from standfast.cli.doctor.security_checks import check_security_modes
 from standfast.cli.doctor.tests.well_node import WELL
-from standfast.linux.bundled_runtime import MARKER
 
 ENFORCE, CONTEXT, FIPS = "sys/fs/selinux/enforce", "proc/7/attr/current", "proc/sys/crypto/fips_enabled"
 SERVICE, INIT = (f"system_u:system_r:{domain}:s0\0" for domain in ("unconfined_service_t", "init_t"))
@@ -19,8 +17,7 @@ SERVICE, INIT = (f"system_u:system_r:{domain}:s0\0" for domain in ("unconfined_s
     ("files", "expected"),
     [
         ({FIPS: "0\n", CONTEXT: "unconfined\n"}, []),
-        ({FIPS: "1\n"}, ["ok: enabled; docs/operate/security.md lists its limits"]),
-        ({FIPS: "1\n", f"{sys.base_prefix[1:]}/{MARKER}": ""}, ["warning: enabled"]),
+        ({FIPS: "1\n"}, ["warning: enabled"]),
         ({ENFORCE: "1"}, ["ok: enforcing"]),
         ({ENFORCE: "1", CONTEXT: SERVICE}, ["ok: enforcing; the daemon runs as unconfined_service_t"]),
         ({ENFORCE: "1", CONTEXT: INIT}, ["error: enforcing; the daemon runs as init_t"]),
