@@ -46,7 +46,7 @@ TARGETS = (
         form=Form.RPM,
         needs=(
             "glibc >= 2.34",
-            "libgcc",
+            "libgcc_s.so.1()(64bit)",
             "ca-certificates",
             "tzdata",
             "corosync >= 3.0",
