@@ -67,7 +67,7 @@ class PeerRejoinWait:
         if is_off:  # it can neither rejoin nor fence
             return None
         rejoined_at = opened_at + compute_pre_fence_wait_s(self._token_ms)
-        until = max(max(rejoined_at, self._loop.time()) + self._head_start_s, self._recorded_at)
+        until = max(rejoined_at, self._recorded_at, self._loop.time()) + self._head_start_s
         self._head_start_s = 0.0  # the peer stays ahead if both go on to their next method
         await self._wait_while_powered(tasks, victim, until, cancel)
         return None

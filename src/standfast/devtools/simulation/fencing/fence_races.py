@@ -129,7 +129,7 @@ class FenceRaces:
         if victim.powered:
             if not was_heard or (daemon.incarnation, attempt[:2]) in self._stood_back:
                 wait_ms = int(compute_pre_fence_wait_s(TOKEN_MS) * 1_000)
-            wait_ms = max(wait_ms + verdict.head_start_ms, two_node_race.RECORD_MS)
+            wait_ms = max(wait_ms, two_node_race.RECORD_MS) + verdict.head_start_ms
         self._continue_later(
             wait_ms, machine, daemon, attempt, lambda: self._fencing.begin(machine, daemon, attempt, victim)
         )
