@@ -51,7 +51,7 @@ class Lineage(Struct, frozen=True):
 
 
 class SplitSummary(Struct, frozen=True, kw_only=True):
-    """What one of two nodes runs, in a cluster that has services with requires="quorum"."""
+    """What one of two nodes runs, for their merge after a split."""
 
     started: int = 0  # its started services with requires="quorum", without copies
     has_fenced_dependent: bool = (

@@ -1,6 +1,7 @@
-"""The merge of two nodes that have both run services with requires="quorum": what each has at stake, and keeps.
+"""The merge of two nodes that were split, and have not fenced each other: what each has at stake, and keeps.
 
-In two-node mode each node is quorate alone. After a split, both keep a valid state, and both may start such a service.
+In two-node mode each node is quorate alone. After a split, both keep a valid state, and both may start a service that
+has requires="quorum".
 When they meet again, the states cannot be combined. One continues; the other node, the *loser*, stops its services,
 restarts its daemon and joins. Only the durable stores are merged, by key.
 
@@ -17,8 +18,8 @@ Why it holds:
 3. The loser stops everything except the instances that it *spares* (`list_spared_instances`): its copies with
    requires="quorum", what the winner has not started or is still starting, and the services that a spared one with
    requires="fencing" needs. Its next daemon adopts them. If the winner has an instance of such a service too,
-   `return_released_services` keeps one of the two, and the other is stopped. A node with watchdog fencing spares
-   nothing.
+   `return_released_services` keeps one of the two, and the other is stopped. A node with watchdog fencing or the
+   DLM spares nothing.
 
 The ranking therefore decides only who is interrupted. It is in `open_view` in view_opening.py, and the first difference
 decides. The winner is the node that:
@@ -71,15 +72,13 @@ DETECTION_SKEW_MS = (
 def summarize_split(
     state: ClusterState, me: NodeId, now_ms: int, *, inherits: bool, connected_for_ms: int | None
 ) -> SplitSummary | None:
-    """Return this node's summary for its Hello, or None unless two nodes use requires="quorum".
+    """Return this node's summary for its Hello, or None unless the cluster is in two-node mode.
 
     `now_ms` is the cluster time. A daemon that `inherits` running services has not just booted. `connected_for_ms` is
     the time since this node has confirmed its network without its peer: 0 if it has not, and None if it never probes.
     """
     config = state.config
-    if not config.two_node or not (
-        has_quorum_services(config) or any(v.is_released for v in state.fence.victims)
-    ):
+    if not config.two_node:
         return None
     started = [index_instances(config)[name] for name in _list_started_instances(state, me)]
     needed = (
@@ -134,6 +133,8 @@ def list_spared_instances(state: ClusterState, me: NodeId, winner: SplitSummary)
     that stops.
     """
     if is_fenced_by_watchdog(state.config, me):  # that method relies on a node stopping its services
+        return ()
+    if state.config.dlm is not None:  # the kernel's lock states cannot be merged
         return ()
     started = _list_started_instances(state, me)
     spared = started.intersection(winner.left_to_peer)
