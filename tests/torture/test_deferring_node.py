@@ -52,5 +52,6 @@ def test_start_without_the_peer_ends_an_interrupted_full_stop(nodes: LabNodes) -
     run(nodes, "cluster stop --yes")
     history = nodes.lab.place.get_machine_root("vapp1") / "var/lib/standfast/race.json"
     history.write_bytes(encode_with_checksum(RaceHistory(is_stopping=True)))
+    nodes.lab.cut("vapp1", "vapp2")  # a machine that answers would not be fenced
     assert "Cancelling the stop" in run(nodes, "cluster start --without vapp2 --yes")
     eventually(lambda: nodes.read_boot_id("vapp2") != boot_id)
