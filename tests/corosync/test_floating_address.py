@@ -261,6 +261,21 @@ def test_loss_of_cluster_traffic_moves_no_address(edge: Edge, holder: str, deaf:
 
 
 @pytest.mark.long
+def test_start_that_waits_for_an_address_does_not_block_a_daemon_restart(edge: Edge) -> None:
+    edge.place_services("vapp1")
+    before = [edge.list_periods(address) for address in (*ADDRESSES, PROTECTED)]
+    for name in NAMES:
+        edge.drop_input(name, COROSYNC)
+    edge.await_conflict("vapp2")
+    edge.shell("vapp2", "standfast node restart-daemon")
+    edge.await_conflict("vapp2")
+    for name in NAMES:
+        edge.drop_nothing(name)
+    edge.await_merge()
+    assert [edge.list_periods(address) for address in (*ADDRESSES, PROTECTED)] == before
+
+
+@pytest.mark.long
 @pytest.mark.parametrize(("paused", "survivor"), [NAMES, NAMES[::-1]])
 def test_clients_follow_a_pause_and_a_resume(edge: Edge, paused: str, survivor: str) -> None:
     edge.place_services(paused)

@@ -1,6 +1,7 @@
 """standfast node restart-daemon: restarts the local daemon, for example after an upgrade, while services keep running."""
 
 from collections.abc import Callable
+from itertools import count
 from typing import TextIO
 
 from standfast.command_line.declaration import Command, Invocation
@@ -14,6 +15,9 @@ from standfast.wire.protocol_versions import CLUSTER_TOO_OLD, PROTOCOL_VERSION_M
 ANSWER_S_MAX = 10.0  # longest wait for one answer
 WAIT_S_MAX = 60.0  # longest wait for the services' agents, and then for the new daemon
 PAUSE_S = 0.2
+REPEAT_POLLS = (
+    50  # a request is repeated this often during a start, which may have begun to wait for an address
+)
 
 
 class _RestartTimeoutError(Exception):
@@ -63,9 +67,12 @@ def _is_cluster_too_old(ask: daemon_client.DaemonRequestSender) -> bool:
 def _request_restart_when_idle(ask: daemon_client.DaemonRequestSender, out: TextIO) -> str:
     """Request the restart once no resource agent is running. Return the reason for a refusal, or ""."""
     answers: list[Answer] = []
+    polls = count()
 
     def is_answered() -> bool:
-        if answers and _has_local_transition(ask):  # each request is a line in the event log
+        if next(polls) % REPEAT_POLLS and _has_local_transition(
+            ask
+        ):  # each request is a line in the event log
             return False
         answer = ask(RestartDaemon(), timeout_s=ANSWER_S_MAX)
         answers.append(answer)

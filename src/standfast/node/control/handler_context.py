@@ -50,6 +50,9 @@ class DaemonContext(Protocol):
     def get_service_warnings(self) -> Mapping[ServiceName, tuple[WarningFields, ...]]:
         """Return this node's warnings about services."""
 
+    def is_waiting_for_address(self, service: ServiceName) -> bool:
+        """Return True if the start of a service is only waiting for another machine to give up its virtual IP."""
+
     def stop_waiting_for_absent_nodes(self) -> None:
         """Stop waiting for absent nodes, because an operator has lowered the expected votes to the nodes present."""
 

@@ -212,11 +212,14 @@ class MembershipHandler:
         self._context.requests.submit(request, settle)
 
     def restart_daemon(self, reply: ReplyCallback) -> None:
-        """Restart the daemon unless a service operation is in progress. The new daemon adopts the running services."""
+        """Restart the daemon unless a service operation is in progress. The new daemon adopts the running services.
+
+        A start that waits for an address can last for ever, so the new daemon repeats it.
+        """
         busy = [
             work.name
             for work in self._context.get_participant().own_work.services
-            if work.phase in _BUSY_PHASES
+            if work.phase in _BUSY_PHASES and not self._context.daemon.is_waiting_for_address(work.name)
         ]
         if busy:
             reply(control.Failure(code="daemon-at-work", text=f"{busy[0]} is being started or stopped here"))

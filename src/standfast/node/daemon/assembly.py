@@ -440,6 +440,10 @@ class Daemon:
         """Stop or start the service manager."""
         return self._operators.manager_switch.handle_call(call)
 
+    def is_waiting_for_address(self, service: ServiceName) -> bool:
+        """Return True if the start of a service is only waiting for another machine to give up its virtual IP."""
+        return service in self._service_manager.walker.resource_warnings.delays.address_conflicts
+
     def restart(self) -> None:
         """Restart the daemon and leave its services running."""
         self._request_exit(Restarting("requested by an operator"))
