@@ -3,6 +3,7 @@
 from hashlib import sha256
 
 from msgspec import msgpack
+from msgspec.structs import replace
 from tests.simulation.explorer.clusters import read_edits
 from tests.simulation.explorer.machine import ExploredMachine
 from tests.simulation.explorer.world import ExploredWorld
@@ -53,7 +54,8 @@ def _summarize_machine(machine: ExploredMachine) -> list:
             machine.is_armed,
             machine.fault,
             machine.is_initialized,
-            machine.race,
+            replace(machine.race, now=replace(machine.race.now, settled_boot="")),
+            machine.race.now.settled_boot.endswith(f"-{machine.boots}"),
             machine.disk.config_version,
             read_edits(machine.disk),
             read_edits(machine.known_disk),
