@@ -19,6 +19,7 @@ from standfast.devtools.simulation.rules.interruptions import find_failure
 from standfast.devtools.simulation.timeline import Timeline
 from standfast.ids import NodeId, ServiceName
 from standfast.services.state.proposal import Migrate, Start, Stop
+from standfast.wire.reasons import EXPULSIONS
 
 STABLE_MS = 15_000  # without a start or stop; longer than the retry of a promotion
 
@@ -63,7 +64,11 @@ class PolicyObserver:
                 for proposal in effect.entry.proposals:
                     if isinstance(proposal, Start | Stop | Migrate):
                         self._record_decision(proposal, state)
-                    elif isinstance(proposal, Kill) and (name := proposal.because.arguments.get("service")):
+                    elif (
+                        isinstance(proposal, Kill)
+                        and proposal.because.code in EXPULSIONS
+                        and (name := proposal.because.arguments.get("service"))
+                    ):
                         self._chronicle.append(
                             steps.NodeExpelled(now_ms, proposal.nodeid, ServiceName(str(name)))
                         )
