@@ -32,6 +32,7 @@ from standfast.fencing.two_node_race import (
     describe_isolation,
 )
 from standfast.ids import NodeId
+from standfast.wire.reasons import DAEMON_HUNG, ReasonCode
 
 HEAD_START_MS = 10_000  # BMCs take up to 8 s from the command to the cut
 DRILL_MARGIN_MS = 2_000  # added to a device's measured time, since the nodes do not notice a loss at once
@@ -48,6 +49,8 @@ def decide_fence_race(
         return RaceDecision(RaceAction.STAND_BACK, isolation)
     if has_just_started(memory, state, me, victim) and (seen.other_may_serve or memory.may_have_lost):
         return defer_after_start(state, victim, has_answered=seen.other_may_serve)
+    if victim.incarnation is not None and victim.reason not in (ReasonCode.UNRESPONSIVE(), DAEMON_HUNG):
+        return RaceDecision(RaceAction.FENCE, "has no race, because its peer was expelled or has no daemon")
     if has_delay(state.config.nodes):
         return RaceDecision(RaceAction.FENCE, "leaves the race to the configured delay")
     wait_ms = compute_head_start_ms(state)

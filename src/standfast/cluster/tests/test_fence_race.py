@@ -22,11 +22,13 @@ from standfast.fencing.two_node_race import Connectivity, RaceAction, RaceHistor
 from standfast.ids import BootId, Incarnation, NodeId
 from standfast.membership.quorum import Ballot
 from standfast.membership.votes import build_vote_table
+from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 FIRST, SECOND = NodeId(1), NodeId(2)
 ROUTED = Connectivity(router=RouterStatus.ANSWERS)
 SERVING = replace(ROUTED, other_may_serve=True)
 DEFERS = None
+UNRESPONSIVE = ReasonCode.UNRESPONSIVE()
 
 
 class Node:
@@ -64,8 +66,8 @@ class Node:
     def meet(self, **peer) -> Node:
         return self._change(FenceDomain(), self._member(self.me), self._member(self.peer, **peer))
 
-    def lose_peer(self) -> Node:
-        return self._miss_peer(Incarnation("lost"))
+    def lose_peer(self, reason: Reason = UNRESPONSIVE) -> Node:
+        return self._miss_peer(Incarnation("lost"), reason)
 
     def win(self) -> Node:
         return self._change(FenceDomain(), self._member(self.me))
@@ -82,11 +84,11 @@ class Node:
         decision = self.decide(seen)
         return DEFERS if decision.stance is RaceAction.STAND_BACK else decision.head_start_ms
 
-    def _miss_peer(self, incarnation: Incarnation | None) -> Node:
+    def _miss_peer(self, incarnation: Incarnation | None, reason: Reason = NO_REASON) -> Node:
         fence = add_victim(
             FenceDomain(),
             self.peer,
-            reason="",
+            reason=reason,
             now_ms=0,
             hold_until_ms=0,
             incarnation=incarnation,
@@ -133,6 +135,11 @@ def test_drill_of_a_slow_device_lengthens_the_head_start(cut_ms: int, wait_ms: i
     result = DrillResult(digest=compute_method_digest(node.state.node(SECOND).methods[1]), cut_ms=cut_ms)
     node.state = record_drill_result(node.state, SECOND, result)
     assert node.meet().lose_peer().wait_ms() == wait_ms
+
+
+@pytest.mark.parametrize("reason", [ReasonCode.DAEMON_TIMED_OUT(), ReasonCode.KILLED(node="n2")])
+def test_peer_whose_daemon_has_exited_gets_no_head_start(reason: Reason) -> None:
+    assert Node(SECOND).meet().lose_peer(reason).wait_ms() == 0
 
 
 def test_peer_with_the_previous_release_goes_first() -> None:
