@@ -230,8 +230,8 @@ class StandIn:
                 return self._run_step(
                     node_steps.RevertFiles(previous=node_steps.NodeFiles(), key_digest="", paths=())
                 )
-            case node_steps.ProbeLinks():
-                return node_steps.StepResult()
+            case node_steps.ProbeLinks() | node_steps.ProbePort():
+                return node_steps.StepResult(port=node_steps.PortFacts((), ""))
             case _:
                 return node_steps.StepResult(code="call-unreadable", error="a stand-in lacks this step")
 
