@@ -50,6 +50,9 @@ def _values(shape: shapes.Type, depth: int) -> st.SearchStrategy[Any]:
         case shapes.DictType():
             key, value = (_values(item, depth + 1) for item in (shape.key_type, shape.value_type))
             return st.dictionaries(key, value, max_size=2)
+        case shapes.FrozenDictType():
+            key, value = (_values(item, depth + 1) for item in (shape.key_type, shape.value_type))
+            return st.dictionaries(key, value, max_size=2).map(frozendict)
         case shapes.TupleType():
             return st.tuples(*(_values(item, depth + 1) for item in shape.item_types))
         case shapes.UnionType():

@@ -76,7 +76,7 @@ class Member(Struct, frozen=True, kw_only=True):
     has_alert_service: bool = False  # it is configured or running
     # the last reported fingerprint of its links and mounts
     links_and_mounts: str = field(default="", name="surroundings")
-    endpoints: dict[ServiceName, EndpointResults] = {}  # of the instances that it checks
+    endpoints: frozendict[ServiceName, EndpointResults] = frozendict()  # of the instances that it checks
     store_index: int = 0  # how far it has written the store, or failed to
     store_error: str = ""
     offered_version: int = 0  # of the newer configuration that it joined with, unless that was refused
@@ -427,8 +427,8 @@ class ClusterState(Struct, frozen=True, kw_only=True):
     tokens: TokenBlock = TokenBlock()
     maintenance: Maintenance | None = None
     attributes: tuple[NodeAttribute, ...] = ()  # the transient and private ones, by node and name
-    notifications: dict[ServiceName, NotifyBarrier] = {}  # by clone
-    replicas: dict[ServiceName, ReplicaSet] = {}  # by clone
+    notifications: frozendict[ServiceName, NotifyBarrier] = frozendict()  # by clone
+    replicas: frozendict[ServiceName, ReplicaSet] = frozendict()  # by clone
 
     @property
     def current_epoch(self) -> Epoch:

@@ -37,7 +37,7 @@ class EndpointResults(Struct, frozen=True):
 
     generation: int
     definition: int
-    by_name: dict[str, EndpointResult]
+    by_name: frozendict[str, EndpointResult]
     demotion: int = 0  # the generation of the stopping role for which the replication checks were repeated
     stale_copies: tuple[
         NodeId, ...

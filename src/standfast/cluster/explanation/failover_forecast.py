@@ -78,13 +78,13 @@ def forecast_failover(state: ClusterState, view: CloneView) -> FailoverForecast:
         stopped = replace(copy, state=ServiceState.STOPPED, owner=None, intent=None)
         state = replace(state, services=upsert_record(state.services, stopped))
 
-    replicas = replace(state.replicas[view.name], is_electing=True, is_durable=True, scores={})
+    replicas = replace(state.replicas[view.name], is_electing=True, is_durable=True, scores=frozendict())
     state = put_replica_set(state, view.name, replicas)
     electing = CloneView(state, view.name)
     for _ in range(2):  # the second round follows the catch-up with the candidates of the first
-        replicas = replace(replicas, reports=_collect_reports(state, view.name))
+        replicas = replace(replicas, reports=frozendict(_collect_reports(state, view.name)))
         candidates = hold_election(state, replicas, electing).candidates
-        replicas = replace(replicas, scores=dict.fromkeys(candidates, 1))
+        replicas = replace(replicas, scores=frozendict.fromkeys(candidates, 1))
         state = put_replica_set(state, view.name, replicas)
     failed_disks = tuple(state.name_of(member.nodeid) for member in state.members if member.store_error)
     return FailoverForecast(

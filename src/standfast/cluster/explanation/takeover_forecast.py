@@ -114,7 +114,7 @@ def _simulate_loss(state: ClusterState, member: Member) -> ClusterState:
     for name, clone in index_replicated_clones(state.config).items():
         view = CloneView(state, name)
         if clone.requires_quorum and view.owner == state.name_of(member.nodeid) and name in state.replicas:
-            scores = dict.fromkeys(forecast_failover(state, view).candidates, 1)
+            scores = frozendict.fromkeys(forecast_failover(state, view).candidates, 1)
             survivors = put_replica_set(survivors, name, replace(state.replicas[name], scores=scores))
     return survivors
 

@@ -83,9 +83,9 @@ class ReplicaSet(Struct, frozen=True, kw_only=True):
     is_durable: bool = False
     is_electing: bool = False  # the primary has stopped, or was released under requires="quorum"
     key: str = ""  # changes with the record and with `is_electing`, which outdates all reports
-    reports: dict[str, ReplicaReported] = {}  # the last one of each running copy
+    reports: frozendict[str, ReplicaReported] = frozendict()  # the last one of each running copy
     discards: tuple[DataCopy, ...] = ()  # to be reseeded
-    scores: dict[str, int] = {}
+    scores: frozendict[str, int] = frozendict()
     ready_followers: tuple[str, ...] = ()  # the record's followers within the lag limit, which have no score
     is_cut_off: bool = False  # neither clients nor standbys reach the primary, so its setting is kept
     obstacle: Reason = NO_REASON  # why the election has no candidate

@@ -80,7 +80,7 @@ def update_replica_sets(state: ClusterState, joiners: Collection[Joiner] = ()) -
             state = copy_record(state, name, heir, joiners)
             heirs.add(heir)
         kept = {other: replicas for other, replicas in state.replicas.items() if other != name}
-        state = write_record(replace(state, replicas=kept), StoredRecord(REPLICATION, name))
+        state = write_record(replace(state, replicas=frozendict(kept)), StoredRecord(REPLICATION, name))
     for name in clones:
         if name not in state.replicas or (joiners and name not in heirs):
             state = load_record(state, name, joiners)
@@ -151,7 +151,7 @@ def _drop_obsolete_entries(replicas: ReplicaSet, view: CloneView) -> ReplicaSet:
         if view.is_promoted
         and (copy.node not in reports or reports[copy.node].report.data_id in ("", copy.data_id))
     )
-    return replace(replicas, reports=reports, discards=discards)
+    return replace(replicas, reports=frozendict(reports), discards=discards)
 
 
 def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
@@ -244,7 +244,7 @@ def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
     ready = tuple(copy.node for copy in _list_caught_up(replicas, view) if copy in followers)
     replicas = replace(replicas, ready_followers=ready)
     if not is_electing:
-        return replace(replicas, scores=_score_for_switchover(replicas, view), obstacle=NO_REASON)
+        return replace(replicas, scores=frozendict(_score_for_switchover(replicas, view)), obstacle=NO_REASON)
     election, record = hold_election(state, replicas, view), replicas.record
     forced = find_forced_copy(state, view.name)
     reports = view.select_current_reports(replicas)
@@ -254,7 +254,7 @@ def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
     scores = {node: int(node in fastest) for node in election.candidates}
     if forced and forced.node in scores:
         scores[forced.node] = 2
-    return replace(replicas, scores=scores, obstacle=election.obstacle)
+    return replace(replicas, scores=frozendict(scores), obstacle=election.obstacle)
 
 
 def hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -> Election:

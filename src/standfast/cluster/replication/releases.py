@@ -105,9 +105,9 @@ def _reset_nested_newer_fields(value: object, protocol: int) -> object:
     if isinstance(value, tuple):
         items = tuple(_reset_nested_newer_fields(item, protocol) for item in value)
         return value if all(map(is_, items, value, strict=True)) else items
-    if isinstance(value, dict):
+    if isinstance(value, (dict, frozendict)):
         mapping = {key: _reset_nested_newer_fields(item, protocol) for key, item in value.items()}
-        return value if all(map(is_, mapping.values(), value.values(), strict=True)) else mapping
+        return value if all(map(is_, mapping.values(), value.values(), strict=True)) else type(value)(mapping)
     return value
 
 
@@ -122,7 +122,7 @@ def _drop_fields(value: object, plain: Any, select: Callable[[Struct], Iterable[
     elif isinstance(value, tuple):
         for item, part in zip(value, plain, strict=True):
             _drop_fields(item, part, select)
-    elif isinstance(value, dict):
+    elif isinstance(value, (dict, frozendict)):
         for key, item in value.items():
             _drop_fields(item, plain[key], select)
 

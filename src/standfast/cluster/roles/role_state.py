@@ -71,7 +71,7 @@ def _update_roles(before: ClusterState, state: ClusterState) -> ClusterState:
     names: Collection[ServiceName] = clones
     if changed is None:
         kept = {n: barrier for n, barrier in state.notifications.items() if n in clones and clones[n].notify}
-        state = replace(state, notifications=kept)
+        state = replace(state, notifications=frozendict(kept))
     else:
         names = clones.keys() & {get_configured_name(record.name) for record in changed}
     for name in sorted(names):

@@ -169,7 +169,7 @@ def _score_successors(state: ClusterState, member: Member) -> ClusterState:
             scores = {
                 candidate: 1 for candidate in candidates if find_promotion_blocker(reports[candidate]) is None
             }
-            state = put_replica_set(state, name, replace(replicas, scores=scores))
+            state = put_replica_set(state, name, replace(replicas, scores=frozendict(scores)))
     return state
 
 

@@ -202,7 +202,7 @@ def apply_endpoint_report(state: ClusterState, fact: EndpointsReported, member: 
         name: results for name, results in {**member.endpoints, **fact.changes}.items() if results is not None
     }
     members = tuple(
-        replace(other, endpoints=results) if other is member else other for other in state.members
+        replace(other, endpoints=frozendict(results)) if other is member else other for other in state.members
     )
     state = replace(state, members=members)
     for record in map(state.service, sorted(fact.changes)):

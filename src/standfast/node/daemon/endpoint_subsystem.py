@@ -136,9 +136,10 @@ class EndpointSubsystem(Subsystem):
                 self._share_answer(state, record, endpoint, check)
                 if (result := check.result) is not None:
                     empty = EndpointResults(
-                        record.generation, definition, {}, awaiting.generation if awaiting else 0
+                        record.generation, definition, frozendict(), awaiting.generation if awaiting else 0
                     )
-                    results.setdefault(record.name, empty).by_name[endpoint.name] = result
+                    known = results.get(record.name, empty)
+                    results[record.name] = replace(known, by_name=known.by_name | {endpoint.name: result})
                 elif source is record and _has_reported_result(state, record, endpoint):
                     check.shorten_startup(time.monotonic())
             self._own_answers.save(index_endpoints(state.config))
@@ -199,7 +200,7 @@ class EndpointSubsystem(Subsystem):
             return
         for name, nodeids in self._stale_copies.index_stale_copies(state, self._loop.time()).items():
             if (copy := state.service(name)) is not None:
-                empty = EndpointResults(copy.generation, get_checked_definition(copy), {})
+                empty = EndpointResults(copy.generation, get_checked_definition(copy), frozendict())
                 results[name] = replace(results.get(name, empty), stale_copies=nodeids)
         if self._stale_timer is not None:
             self._stale_timer.cancel()
