@@ -174,7 +174,7 @@ def test_a_check_finds_what_is_missing_and_a_second_server(core) -> None:
         core.from_client("sh", "-c", "kill $(cat /run/standfast/pid)")
 
 
-def test_what_a_node_gets_is_shown(core) -> None:
+def test_files_for_a_node_are_shown(core) -> None:
     assert "/etc/cluster/cluster.conf 640 " in " ".join(core.must("overlay", "show", "vapp1").split())
     assert core.must("overlay", "show", "vapp1", "/etc/hostname") == "vapp1\n"
 
@@ -227,7 +227,7 @@ def check_promotion(core) -> None:
     assert "promoted" in core.from_client("cat", "/etc/cluster/boot.toml").stdout
 
 
-def test_what_nodes_log_is_kept(core) -> None:
+def test_node_logs_are_kept(core) -> None:
     clock = f"__REALTIME_TIMESTAMP=1797972748000000\n__MONOTONIC_TIMESTAMP=1000000\n_BOOT_ID={'1' * 32}\n"
     entry = f"{clock}_HOSTNAME=vapp1\nMESSAGE=the last words\n\n"
     sent = core.from_client(

@@ -123,7 +123,7 @@ def test_a_machine_has_the_time_of_its_boot_server_before_its_system_starts(firs
         ("vapp5", "10.1.4.1 sent a different image instead of image 4"),
     ],
 )
-def test_what_is_not_its_own_boot_servers_is_refused(core, refused, node, reason) -> None:
+def test_data_from_another_boot_server_is_refused(core, refused, node, reason) -> None:
     assert reason in refused[node]
     assert UP not in refused[node]
     assert reason in core.must("status")

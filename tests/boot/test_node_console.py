@@ -63,7 +63,7 @@ def read_until(descriptor: int, text: str) -> None:
 
 
 @pytest.mark.skipif(not shutil.which("ipmi_sim"), reason="openipmi is not installed")
-def test_what_the_machine_prints_is_shown_and_what_is_typed_reaches_it(tmp_path: Path) -> None:
+def test_serial_console_relays_output_and_input(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as serial, socket.socket(type=socket.SOCK_DGRAM) as free:
         free.bind(("127.0.0.1", 0))
         port = free.getsockname()[1]

@@ -246,7 +246,7 @@ def test_nodes_that_are_ticked_stay_so_and_are_asked_together(page: Chromium, no
 
 
 @pytest.mark.long
-def test_page_that_hears_nothing_of_the_console_says_so_until_it_does(
+def test_page_that_hears_nothing_of_the_console_reports_it_until_it_does(
     page: Chromium, console: tuple[str, Path]
 ) -> None:
     page.open(page.run("location.origin"))
@@ -294,7 +294,7 @@ def test_no_script_has_failed_and_the_policy_has_refused_nothing(page: Chromium)
     assert [text for text in page.complaints if not meant.search(text)] == []
 
 
-def test_what_is_refused_stays_as_it_was_typed(page: Chromium) -> None:
+def test_refused_form_keeps_its_input(page: Chromium) -> None:
     page.open(page.run("location.origin") + "/users")
     page.type_in({"name": "eva", "password": "short"})
     page.press("Add")

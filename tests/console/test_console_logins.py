@@ -59,7 +59,7 @@ def test_stranger_is_sent_to_the_login_page(printed: list[str], data: Path) -> N
     assert (answer.status, answer.headers["location"]) == (303, "/login?next=/")
 
 
-def test_what_another_site_sends_is_refused(printed: list[str], data: Path) -> None:
+def test_cross_site_request_is_refused(printed: list[str], data: Path) -> None:
     browser = stranger(printed, data)
     assert browser.ask("POST", "/login", b"", Origin="https://example.org").status == 403
     assert browser.ask("POST", "/login", b"", Sec_Fetch_Site="cross-site").status == 403
@@ -72,7 +72,7 @@ def test_second_console_with_the_same_files_is_refused(printed: list[str], data:
     assert "in use by another console" in result.stderr
 
 
-def test_unknown_address_and_long_body_are_refused_in_a_sentence(printed: list[str], data: Path) -> None:
+def test_unknown_address_and_long_body_give_clear_errors(printed: list[str], data: Path) -> None:
     browser = stranger(printed, data)
     assert browser.get("/api/nothing").json["code"] == "address-unknown"
     assert browser.ask("POST", "/login", b"x" * 9_000_000, Content_Type="text/plain").status == 413
@@ -84,7 +84,7 @@ def test_form_does_not_pass_for_a_program(printed: list[str], data: Path) -> Non
     assert admin.send("/api/tokens", name="x").json["code"] == "forgery-token"
 
 
-def test_who_asks_nothing_has_to_go(printed: list[str], data: Path) -> None:
+def test_idle_connection_is_closed(printed: list[str], data: Path) -> None:
     place = urlsplit(printed[0])
     context = ssl.create_default_context(cafile=str(data / "server.pem"))
     with (

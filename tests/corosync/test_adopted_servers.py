@@ -39,7 +39,7 @@ def test_looking_changes_nothing(shop: Shop) -> None:
     assert shop.changed == ""
 
 
-def test_person_is_told_the_service_what_is_in_its_way_and_what_to_do(shop: Shop) -> None:
+def test_output_has_the_service_its_obstacles_and_their_remedies(shop: Shop) -> None:
     told = shop.lacked["asked redis"].stdout
     assert '<redis name="redis" config_file="/etc/redis/redis.conf" directory="/var/lib/redis" ' in told
     assert "specify a free one with --address" in told
@@ -54,7 +54,7 @@ def test_person_is_told_the_service_what_is_in_its_way_and_what_to_do(shop: Shop
         ("nothing", "there is no unit nothing.service"),
     ],
 )
-def test_what_cannot_be_adopted_is_refused_with_what_can(shop: Shop, word: str, answer: str) -> None:
+def test_unsupported_server_is_refused_with_the_supported_ones(shop: Shop, word: str, answer: str) -> None:
     ended = shop.lacked[f"asked {word}"]
     assert (ended.returncode, ended.stdout, answer in ended.stderr) == (2, "", True), ended.stderr
 

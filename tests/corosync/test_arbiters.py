@@ -98,7 +98,7 @@ def test_last_daemon_has_quorum_as_long_as_the_device_votes_though_corosync_has_
 
 
 @pytest.mark.long
-def test_who_expects_other_votes_beside_a_device_is_told_what_corosync_expects() -> None:
+def test_expected_votes_that_conflict_with_a_quorum_device_are_explained() -> None:
     with rig_by_hand(2) as rig:
         one, two = rig.start(arranged(rig, 2, "<cman/>", DEVICE), 2)
         same, fewer = (one.run("cman_tool", "expected", "-e", votes) for votes in ("3", "2"))

@@ -84,7 +84,7 @@ def _run_node(tmp_path: Path) -> RunNode:
         "last_man",
     ],
 )
-def test_node_that_starts_alone_has_the_quorum_that_was_foretold(
+def test_node_that_starts_alone_has_the_quorum_that_was_predicted(
     run_node: RunNode, value: Cluster, flags: str
 ) -> None:
     (started,) = run_node(value)

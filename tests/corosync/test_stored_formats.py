@@ -219,7 +219,7 @@ def test_services_are_adopted_and_nothing_is_stopped_to_be_sure(takeover: Takeov
     assert re.findall(r".*operation=(?:start|stop).*", takeover.mixed.rig.log()) == []
 
 
-def test_what_operators_decided_holds(takeover: Takeover) -> None:
+def test_operator_decisions_survive(takeover: Takeover) -> None:
     before, now = takeover.answers["vapp1"]["status"], answers(takeover.mixed, "vapp1")["status"]
     assert services(now) == services(before)
     assert [node["name"] for node in now["nodes"] if node["drained"]] == ["vapp3"]
@@ -247,7 +247,7 @@ def test_nothing_is_called_damaged(takeover: Takeover) -> None:
     takeover.mixed.rig.check_log(explained=("agent.late", "agent.left-over"))
 
 
-def test_what_the_earlier_release_has_started_is_stopped(takeover: Takeover) -> None:
+def test_service_started_by_the_earlier_release_is_stopped(takeover: Takeover) -> None:
     """The last test: it ends what the others look at."""
     takeover.mixed.typed("vapp3", "clusvcadm -u; clusvcadm -U frozen")
     takeover.mixed.typed("vapp3", f"clusvcadm -d frozen; clusvcadm -d enabled; clusvcadm -d {SERVICE}")

@@ -91,7 +91,7 @@ def test_bystander_without_links_does_not_disturb_the_service(trio: Rig) -> None
 
 
 @pytest.mark.long
-def test_of_two_nodes_that_do_not_hear_each_other_one_gives_way_until_they_do() -> None:
+def test_of_two_nodes_that_do_not_hear_each_other_one_yields_until_they_do() -> None:
     with storm_rig(3, totem=PATIENT) as trio:
         trio.audit()
         trio.begin().lab.cut("vapp1", "vapp2")

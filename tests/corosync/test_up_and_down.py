@@ -174,7 +174,7 @@ def test_stop_outlasts_a_stall_of_the_daemon() -> None:
 
 
 @pytest.mark.long
-def test_machine_that_is_up_as_another_node_says_so(two: tuple[Machine, ...]) -> None:
+def test_machine_that_is_up_as_another_node_reports_it(two: tuple[Machine, ...]) -> None:
     first, _ = two
     first.must(*UP)
     text = first.refuses(*UP, "--name", "vapp2")

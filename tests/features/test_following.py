@@ -147,9 +147,7 @@ def test_last_node_runs_the_master(tmp_path: Path, master: str, moments: list[st
 
 
 @pytest.mark.parametrize(("master", "last"), [("", "2 1"), ("db", "1 -"), ("replica", "2 1")])
-def test_replica_that_cannot_leave_gives_way_to_the_master_only(
-    tmp_path: Path, master: str, last: str
-) -> None:
+def test_replica_that_cannot_leave_yields_to_the_master_only(tmp_path: Path, master: str, last: str) -> None:
     commands = (*APART, f"start_fails {REPLICA} 2", f"check {SERVER} failed")
     moments = Followed(tmp_path, *TWO, master=master).tell(*commands)
     assert (moments[-1], "1 1" in moments, "2 2" in moments) == (last, False, False)

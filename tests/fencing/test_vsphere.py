@@ -99,7 +99,7 @@ def test_another_nodes_machine_is_not_switched(tmp_path: Path, esxi: Device) -> 
     ],
     ids=["machine", "password", "fingerprint", "certificate"],
 )
-def test_what_is_wrong_is_reported_and_nothing_counts_as_fenced(
+def test_error_is_reported_and_nothing_counts_as_fenced(
     tmp_path: Path, esxi: Device, own: str, more: str, words: str
 ) -> None:
     done = fenced(tmp_path, esxi, own, more)

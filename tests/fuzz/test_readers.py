@@ -95,7 +95,7 @@ FOUND = {
 
 
 @pytest.mark.parametrize("name", FOUND)
-def test_what_once_did_harm_is_read_or_refused(name: str, tmp_path: Path) -> None:
+def test_regression_input_is_read_or_refused(name: str, tmp_path: Path) -> None:
     (reader,) = (reader for reader in READERS if reader.name == name)
     outcome(reader, FOUND[name], tmp_path)
 

@@ -17,7 +17,7 @@ def _python(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> 
             monkeypatch.delattr(module, name, raising=False)
 
 
-def test_process_is_told_to_end_and_its_end_is_seen() -> None:
+def test_process_is_terminated_and_its_end_is_seen() -> None:
     with subprocess.Popen(("sleep", "infinity")) as child:
         process = open_pidfd(child.pid)
         assert not os.get_inheritable(process)

@@ -40,7 +40,7 @@ def home():
         yield Path(folder)
 
 
-def test_user_without_ids_of_his_own_is_told_what_to_ask_for(home: Path) -> None:
+def test_user_without_subordinate_ids_gets_a_remedy(home: Path) -> None:
     done = demo_as_nobody(home, "")
     assert done.returncode == 1
     assert "have root run: usermod --add-subuids" in done.stderr

@@ -82,7 +82,7 @@ def test_data_move_with_the_service(site: BootSite) -> None:
     assert on(site, "vapp1", "drbdadm role r0") == "Secondary/Primary"
 
 
-def test_what_was_written_is_there_when_its_node_stalls(site: BootSite) -> None:
+def test_written_data_survives_a_stall_of_its_node(site: BootSite) -> None:
     on(site, "vapp2", "echo two >>/srv/db/rows; sync /srv/db/rows")
     site.lab.freeze("vapp2")
     site.wait(

@@ -13,7 +13,7 @@ SOURCES = {
 }
 
 
-def test_whoever_depends_on_a_change_is_tested_and_the_nearest_first() -> None:
+def test_dependents_of_a_change_are_tested_nearest_first() -> None:
     assert chosen_tests(["src/house/wall.py"], SOURCES) == [
         "src/house/tests/test_wall.py",
         "src/house/tests/test_roof.py",

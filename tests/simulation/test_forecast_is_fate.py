@@ -94,5 +94,5 @@ def lose_nodes(world: World, cluster: Cluster) -> list[str]:
 
 
 @pytest.mark.parametrize("first", mark_long_after(1, range(0, RUNS * TESTS, RUNS)))
-def test_what_was_foretold_is_what_comes(first: int) -> None:
+def test_forecast_matches_the_outcome(first: int) -> None:
     assert [line for seed in range(first, first + RUNS) for line in differences(seed)] == []

@@ -100,7 +100,7 @@ def done(history: Sequence[Step], old: ClusterState, new: ClusterState) -> list[
 
 
 @pytest.mark.parametrize("first", mark_long_after(2, range(0, PAIRS * TESTS, PAIRS)))
-def test_what_was_planned_is_what_is_done(first: int) -> None:
+def test_plan_matches_the_outcome(first: int) -> None:
     differing = [seed for seed in range(first, first + PAIRS) if not agree(seed)]
     assert differing == []
 

@@ -35,7 +35,7 @@ class Pet(Struct, frozen=True):
         (b'{"name"', "Input data was truncated"),
     ],
 )
-def test_what_cannot_be_read_is_reported_in_one_way(data: bytes, said: str) -> None:
+def test_unreadable_input_raises_one_error_type(data: bytes, said: str) -> None:
     with pytest.raises(UnreadableError) as caught:
         from_json(data, Pet, bytes_max=3_000_000)
     assert str(caught.value) == said

@@ -162,7 +162,7 @@ def test_job_that_fails_is_reported_and_no_failure_of_the_service(cron: Cron) ->
         ("path", "/nowhere", 5, "is its file system mounted?"),
     ],
 )
-def test_what_is_wrong_is_reported_at_the_start(
+def test_bad_setting_is_reported_at_startup(
     cron: Cron, name: str, value: str, status: int, said: str
 ) -> None:
     found, text = cron.agent("start", **{name: value})

@@ -30,7 +30,7 @@ def told(folder: Path, percent: int, *, later_s: int = 0) -> str:
     return subprocess.run(words, env=env, capture_output=True, check=True, text=True).stdout
 
 
-def test_disk_is_told_from_95_percent_on_with_how_full_it_was_an_hour_ago(tmp_path: Path) -> None:
+def test_disk_is_reported_from_95_percent_on_with_how_full_it_was_an_hour_ago(tmp_path: Path) -> None:
     assert told(tmp_path, 10) == ""  # too long ago to be told
     began_s = time.monotonic()
     assert told(tmp_path, 40, later_s=3600) == ""

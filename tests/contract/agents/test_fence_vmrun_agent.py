@@ -40,7 +40,7 @@ def asked(vmrun: Path) -> list[str]:
     return vmrun.with_name("asked").read_text().splitlines()
 
 
-def test_machine_is_stopped_hard_and_the_list_says_so(vmrun: Path, power: PowerSocket) -> None:
+def test_machine_is_stopped_hard_and_the_list_reports_it(vmrun: Path, power: PowerSocket) -> None:
     assert fence(vmrun, f"port={TWO}", "action=off") == (0, "Success: Powered OFF\n", "")
     assert power.power == {"vapp1": "on", "vapp2": "off"}
     assert f"-T server -h https://host:8333/sdk -u root -p hush-5 stop {TWO} hard" in asked(vmrun)
@@ -71,6 +71,6 @@ def test_workstation_wants_no_login(vmrun: Path) -> None:
 @pytest.mark.parametrize(
     ("line", "words"), [("vmware_type=xen", "'xen' is not one of"), ("exec=/none", "/none was not found")]
 )
-def test_what_cannot_work_is_refused_with_a_sentence(vmrun: Path, line: str, words: str) -> None:
+def test_unusable_setting_gives_a_clear_error(vmrun: Path, line: str, words: str) -> None:
     status, _, err = fence(vmrun, f"port={ONE}", "action=off", line)
     assert (status, words in err) == (1, True)

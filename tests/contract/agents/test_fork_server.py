@@ -213,7 +213,9 @@ def test_agent_ends_although_nobody_reads_its_output(server: ForkServer, tmp_pat
     assert server.answer() == AgentExited(id=1, status=1)
 
 
-def test_what_a_script_leaves_running_delays_nothing_and_survives(server: ForkServer, tmp_path: Path) -> None:
+def test_background_process_of_a_script_delays_nothing_and_survives(
+    server: ForkServer, tmp_path: Path
+) -> None:
     gate = tmp_path / "gate"
     os.mkfifo(gate)
     text = f"(read line < {gate}; echo late words; touch {tmp_path}/done) &"
@@ -394,7 +396,7 @@ def begin_checks(server: ForkServer, *runs: RunAgent) -> None:
         os.close(server.send(replace(run, operation="status")))
 
 
-def test_end_of_a_check_is_told_while_another_one_hangs(server: ForkServer, tmp_path: Path) -> None:
+def test_end_of_a_check_is_reported_while_another_one_hangs(server: ForkServer, tmp_path: Path) -> None:
     begin_checks(server, hanging_run(tmp_path), run_of(tmp_path, "exit 0", 2))
     assert [server.answer() for _ in range(3)][-1] == AgentExited(id=2, status=0)
 

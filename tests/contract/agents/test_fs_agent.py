@@ -146,7 +146,7 @@ SAVES = "trap 'sleep 6; echo all >saved; exit' TERM; echo there; while :; do sle
 COMES_AGAIN = "echo there; cd /; for n in 1 2 3 4 5 6 7 8; do (cd - >/dev/null; exec sleep 1000); done"
 
 
-def test_who_uses_a_file_system_has_the_time_of_the_stop_to_save(site: Site) -> None:
+def test_users_of_a_file_system_get_the_stop_timeout_to_exit(site: Site) -> None:
     site.view.given_s = 60
     site.fs("start")
     with site.user(SAVES):
@@ -266,7 +266,7 @@ def test_snapshot_prevents_a_start_but_does_not_disturb_a_running_resource(
         assert site.fs("start", device=name) == (0, f"{site.device} mounted on {site.point}\n")
 
 
-def test_what_is_mounted_below_is_named_and_goes_first_by_force(site: Site) -> None:
+def test_nested_mount_is_named_and_unmounted_first_by_force(site: Site) -> None:
     site.fs("start")
     for name in ("below", "below/deeper"):
         words = site.view.command("mount", "-m", "-t", "tmpfs", "another", f"{site.point}/{name}")
@@ -371,7 +371,7 @@ def test_checked_file_system_is_mounted(site: Site) -> None:
         ({"mountpoint": "srv"}, 2),
     ],
 )
-def test_what_cannot_be_mounted_is_refused(site: Site, parameters: dict[str, str], status: int) -> None:
+def test_unmountable_device_is_refused(site: Site, parameters: dict[str, str], status: int) -> None:
     assert site.fs("start", **parameters)[0] == status
 
 

@@ -108,7 +108,7 @@ def test_address_is_taken_despite_an_answer_if_the_probe_is_off(link: Cable, add
     assert address in addresses(link.node)
 
 
-def test_neighbour_is_told_twice_of_the_new_place_of_an_ipv4_address(link: Cable) -> None:
+def test_neighbour_is_notified_twice_of_the_new_place_of_an_ipv4_address(link: Cable) -> None:
     with link.peer.hearing("eth0", ETHERTYPE_ARP) as frames:
         assert link.node.agent("ip", "start", address=VIP).returncode == 0
         request, reply = build_arp_announcements(mac(link.node), IPv4Address(VIP))
@@ -116,7 +116,7 @@ def test_neighbour_is_told_twice_of_the_new_place_of_an_ipv4_address(link: Cable
         assert list(itertools.islice(claims, 4)) == [request, reply, request, reply]
 
 
-def test_neighbour_is_told_twice_of_the_new_place_of_an_ipv6_address(link: Cable) -> None:
+def test_neighbour_is_notified_twice_of_the_new_place_of_an_ipv6_address(link: Cable) -> None:
     with link.peer.hearing("eth0", ETHERTYPE_IPV6) as frames:
         assert link.node.agent("ip", "start", address=VIP6).returncode == 0
         claims = (

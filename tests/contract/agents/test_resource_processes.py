@@ -152,7 +152,7 @@ def test_stop_of_a_script_waits_for_the_program_that_still_saves(bench: Bench) -
     assert (bench.folder / "saved").exists()
 
 
-def test_what_a_script_forgets_is_asked_and_then_killed_with_a_warning(bench: Bench) -> None:
+def test_leftover_process_of_a_script_is_terminated_then_killed_with_a_warning(bench: Bench) -> None:
     given = script(bench, at_signal="touch asked", stop="true")
     status, text = bench.agent("script", "stop", **given, shutdown_wait="1")
     assert (status, "is being terminated: the script's stop action left it running" in text) == (0, True)
@@ -161,7 +161,7 @@ def test_what_a_script_forgets_is_asked_and_then_killed_with_a_warning(bench: Be
 
 
 @pytest.mark.parametrize("bench", ["grouped"], indirect=True)
-def test_what_a_script_forgets_and_may_not_be_killed_fails_the_stop(bench: Bench) -> None:
+def test_leftover_process_that_must_not_be_killed_fails_the_stop(bench: Bench) -> None:
     given = script(bench, at_signal="true", stop="true")
     assert bench.agent("script", "stop", **given, shutdown_wait="1", kill="no")[0] == 150
     assert is_alive(left(bench))

@@ -186,7 +186,7 @@ def test_script_without_interpreter_line_is_run_by_a_shell(tmp_path: Path) -> No
     assert (tmp_path / "start").exists()
 
 
-def test_script_whose_interpreter_is_missing_says_so(tmp_path: Path) -> None:
+def test_script_whose_interpreter_is_missing_reports_it(tmp_path: Path) -> None:
     ended = run(tmp_path, "start", file=script(tmp_path, "#!/usr/bin/no-such-shell\n"))
     assert ended.returncode == 5
     assert "does not exist; fix its #! line" in ended.stdout

@@ -26,7 +26,7 @@ def gone(nodeid: int, reason: DepartureReason) -> tuple[Departure, ...]:
     return (Departure(NodeId(nodeid), reason),)
 
 
-def test_concurrent_senders_are_heard_in_one_order_by_all(arena: Arena) -> None:
+def test_concurrent_senders_are_delivered_in_one_order_by_all(arena: Arena) -> None:
     one, two, three = gather(arena, (1, 2, 3), THREE)
     for witness in (one, two, three):
         arena.send(witness.nodeid, numbered(witness, 200))
@@ -40,7 +40,7 @@ def test_a_daemon_hears_itself_when_it_is_alone(arena: Arena) -> None:
     arena.wait(lambda: heard(one) == [b"vapp1:0", b"vapp1:1", b"vapp1:2"])
 
 
-def test_what_is_sent_before_the_first_view_is_heard_in_it(arena: Arena) -> None:
+def test_message_sent_before_the_first_view_is_delivered_in_it(arena: Arena) -> None:
     one = arena.attach(1, PAIR)
     arena.send(1, numbered(one, 3))
     arena.wait(lambda: heard(one) == [b"vapp1:0", b"vapp1:1", b"vapp1:2"])
@@ -88,7 +88,7 @@ def test_a_joiner_hears_nothing_from_before_its_view(arena: Arena) -> None:
     arena.wait(lambda: heard(two) == [b"after"])
 
 
-def test_who_says_goodbye_leaves_after_all_it_sent(arena: Arena) -> None:
+def test_leave_is_delivered_after_the_members_messages(arena: Arena) -> None:
     one, two = gather(arena, (1, 2), PAIR)
     arena.send(2, numbered(two, 50))
     arena.wait(lambda: len(two.sent) == 50)
@@ -254,7 +254,7 @@ def test_a_partition_makes_two_clusters_with_their_own_order_and_merges(alert_ar
 
 
 @pytest.mark.long
-def test_what_a_daemon_sends_around_a_partition_comes_back_to_it(alert_arena: Arena) -> None:
+def test_messages_sent_around_a_partition_return_to_their_sender(alert_arena: Arena) -> None:
     arena = alert_arena
     everyone = gather(arena, (1, 2, 3), THREE)
     for witness in everyone:

@@ -73,13 +73,13 @@ def test_a_sequencer_hangs_up_on_a_client_that_says_nothing(tmp_path: Path) -> N
         assert client.recv(1) == b""
 
 
-def test_a_sequencer_that_is_told_to_end_removes_its_socket(tmp_path: Path) -> None:
+def test_a_sequencer_that_is_terminated_removes_its_socket(tmp_path: Path) -> None:
     sequencer = Sequencer(str(tmp_path / "s"), token_ms=1000)
     assert sequencer.end() == 0
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_socket_that_cannot_be_made_is_reported_in_a_sentence(tmp_path: Path) -> None:
+def test_a_socket_that_cannot_be_made_gives_a_clear_error(tmp_path: Path) -> None:
     for path in (tmp_path / "missing" / "s", tmp_path / ("s" * 120)):
         refused = run_sequencer(str(path))
         assert refused.returncode == 1
@@ -96,7 +96,7 @@ def test_a_file_in_the_sockets_place_is_left_alone(tmp_path: Path) -> None:
     assert path.read_text() == "precious"
 
 
-def test_a_token_time_that_is_no_number_is_reported_in_a_sentence(tmp_path: Path) -> None:
+def test_a_token_time_that_is_no_number_gives_a_clear_error(tmp_path: Path) -> None:
     refused = run_sequencer(str(tmp_path / "s"), "--token-ms", "soon")
     assert refused.returncode == 2
     assert '"soon" is not a number of milliseconds between 50 and 300000' in refused.stderr
@@ -252,7 +252,7 @@ def test_a_node_whose_messages_take_longer_than_the_token_is_given_up_until_heal
     local.wait(lambda: company(one) == company(two) == (1, 2) and last_view(two).joined == (1,))
 
 
-def test_what_is_delayed_arrives_in_order(local: LocalArena) -> None:
+def test_delayed_messages_arrive_in_order(local: LocalArena) -> None:
     one, two = gather(local, (1, 2), PAIR)
     link_faults.delay(local.socket_path, TWO, 6000)  # the token is many times that
     local.send(1, numbered(one, 50))

@@ -61,7 +61,7 @@ def test_guest_of_the_cluster_that_ran_at_the_shutdown_is_not_resumed(made: Host
     )
 
 
-def test_where_nobody_can_tell_which_guests_are_the_clusters_none_is_resumed(made: Hosts) -> None:
+def test_no_guest_is_resumed_if_the_clusters_guests_are_unknown(made: Hosts) -> None:
     made.set_guests_service(FIRST, 'ON_BOOT=start\nON_SHUTDOWN=suspend\nURIS="qemu:///system"')
     made.shell(FIRST, f"{RESUMER} stop")
     said = prepare(made, "libvirt-guests", "env", "PATH=/usr/bin:/bin")  # Standfast is not there

@@ -117,7 +117,7 @@ def test_stop_that_was_under_way_is_carried_out_by_the_next_daemon() -> None:
         eventually(lambda: not list((owner.run_dir / "running").glob("*.json")))
 
 
-def test_what_an_earlier_boot_has_started_is_not_assumed_to_run() -> None:
+def test_service_of_an_earlier_boot_is_not_assumed_to_run() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")

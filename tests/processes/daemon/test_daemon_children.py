@@ -134,7 +134,7 @@ def test_agents_inherit_nothing_of_a_daemon_that_was_started_carelessly() -> Non
             judge(said(probe))
 
 
-def test_what_an_agent_says_about_itself_is_asked_of_an_ordinary_process() -> None:
+def test_agent_metadata_is_queried_in_an_ordinary_process() -> None:
     with rig("vapp1") as cluster:
         node = cluster.nodes[0]
         folder = cluster.folder / "agents"

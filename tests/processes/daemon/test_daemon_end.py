@@ -21,7 +21,7 @@ touch "$place.stopping"; until [ -e "$place.go" ]; do sleep 0.05; done; fi"""
 SLOW_STOP = 'if [ "$1" = stop ] && [ -f "$place.pid" ]; then touch "$place.stopping"; sleep 1000; fi'
 
 
-def test_daemon_that_is_told_to_end_gives_its_services_away_first_and_is_no_victim() -> None:
+def test_daemon_that_is_terminated_gives_its_services_away_first_and_is_no_victim() -> None:
     with rig() as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         owner = cluster.owner("web")

@@ -75,7 +75,7 @@ def conf(cluster: Rig) -> str:
 
 
 @pytest.mark.parametrize("number", [0, 1, 2])
-def test_death_of_a_node_has_the_consequences_that_were_foretold(number: int) -> None:
+def test_death_of_a_node_has_the_consequences_that_were_predicted(number: int) -> None:
     with rig("vapp1", "vapp2", "vapp3") as cluster:
         cluster.start(conf(cluster))
         lost, other = cluster.nodes[number], cluster.other(cluster.nodes[number])
@@ -91,7 +91,7 @@ def test_death_of_a_node_has_the_consequences_that_were_foretold(number: int) ->
         eventually(lambda: at_rest(other) == expected, what=f"what was foretold ({expected})")
 
 
-def test_what_cannot_be_foretold_is_refused_in_a_sentence() -> None:
+def test_impossible_forecast_gives_a_clear_error() -> None:
     with rig("vapp1", "vapp2", "vapp3") as cluster:
         cluster.start(cluster.conf(cluster.service("web")))
         first, second, third = cluster.nodes

@@ -32,7 +32,7 @@ def test_new_service_is_stopped_where_it_runs_before_it_is_started() -> None:
 
 
 @pytest.mark.long
-def test_what_a_running_service_shares_with_a_new_one_is_not_stopped() -> None:
+def test_resource_shared_with_a_new_service_is_not_stopped() -> None:
     with rig() as cluster:
         common = f'<resources><script name="common" file="{cluster.script("common")}"/></resources>'
         web = '<service name="web"><script ref="common"/></service>'

@@ -73,7 +73,7 @@ def test_independent_part_is_restarted_in_place_while_the_rest_continues() -> No
 
 
 @pytest.mark.long
-def test_what_is_killed_for_a_restart_in_place_is_reported() -> None:
+def test_processes_killed_for_a_restart_in_place_are_reported() -> None:
     with rig("vapp1") as cluster:
         command = (
             f"/bin/sh -c 'trap : TERM; echo $$ >>{cluster.nodes[0].root}/deaf; while :; do sleep 1; done'"

@@ -201,7 +201,7 @@ def test_service_that_would_be_down_or_is_frozen_refuses_it(cluster: Rig) -> Non
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_wrong_call_is_told_what_is_wrong(three: Rig, words: tuple[str, ...], said: str) -> None:
+def test_invalid_call_gives_a_clear_error(three: Rig, words: tuple[str, ...], said: str) -> None:
     refused = rollout(three.nodes[0], *words)
     assert (refused.returncode, said in refused.stderr) == (1, True), refused.stderr
 

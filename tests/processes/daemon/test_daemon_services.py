@@ -99,7 +99,7 @@ def test_start_that_hangs_is_given_up_when_the_operator_disables_the_service() -
 
 
 @pytest.mark.long
-def test_operator_is_told_on_every_node_what_his_stop_has_killed() -> None:
+def test_stop_reports_its_killed_processes_on_every_node() -> None:
     with rig() as cluster:
         stubborn = "/bin/sh -c 'trap &quot;&quot; TERM; echo $$ >self; while :; do sleep 1000; done'"
         given = f'directory="{cluster.folder}" shutdown_wait="1"'

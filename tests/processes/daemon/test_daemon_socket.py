@@ -228,7 +228,7 @@ def resident_bytes(node: Node) -> int:
     return 1024 * next(int(line.split()[1]) for line in status.splitlines() if line.startswith("VmHWM:"))
 
 
-def test_daemon_without_a_free_descriptor_says_so_once_and_starts_services() -> None:
+def test_daemon_without_a_free_descriptor_reports_it_once_and_starts_services() -> None:
     with rig("vapp1") as cluster:
         cluster.start(cluster.conf(cluster.service("web", attributes='autostart="0"')))
         first = cluster.nodes[0]

@@ -199,7 +199,7 @@ def test_daemon_goes_to_the_background_when_it_is_ready() -> None:
 
 
 @pytest.mark.long
-def test_daemon_that_cannot_start_in_the_background_says_so_in_the_foreground() -> None:
+def test_daemon_that_cannot_start_in_the_background_reports_it_in_the_foreground() -> None:
     with rig("vapp1") as cluster:
         node = cluster.nodes[0]
         command = [part for part in cluster.command("vapp1") if part != "--foreground"]

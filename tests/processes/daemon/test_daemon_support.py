@@ -141,7 +141,7 @@ def test_node_that_does_not_answer_is_named_on_the_screen_and_in_the_archive() -
 
 
 @pytest.mark.long
-def test_without_a_daemon_and_without_quorum_this_node_is_told_of() -> None:
+def test_bundle_covers_this_node_without_a_daemon_or_quorum() -> None:
     with rig(*THREE, token_ms=TOKEN_MS) as cluster:
         cluster.power.answer = lambda _action, _name: (
             "error no current"

@@ -222,7 +222,7 @@ def die_as_soon_as_it_pets(cluster: Rig, node: Node, hardware: Hardware) -> None
 
 
 @pytest.mark.long
-def test_daemon_that_was_told_to_end_at_once_leaves_the_watchdog_counting() -> None:
+def test_daemon_that_was_terminated_at_once_leaves_the_watchdog_counting() -> None:
     with rig("vapp1") as cluster:
         node = cluster.nodes[0]
         with watched(cluster, node, PATIENT_MS) as hardware:
@@ -235,7 +235,7 @@ def test_daemon_that_was_told_to_end_at_once_leaves_the_watchdog_counting() -> N
 
 
 @pytest.mark.long
-def test_daemon_without_a_watchdog_says_so_once() -> None:
+def test_daemon_without_a_watchdog_reports_it_once() -> None:
     with rig("vapp1") as cluster:
         cluster.start(cluster.conf())
         assert cluster.nodes[0].log.count("watchdog.none") == 1

@@ -99,7 +99,7 @@ def test_a_second_lab_in_the_same_directory_is_refused(lab: Lab, folder: Path) -
 
 
 @pytest.mark.long
-def test_what_a_dead_lab_left_is_cleared_away_by_the_next(folder: Path) -> None:
+def test_leftovers_of_a_dead_lab_are_removed_by_the_next(folder: Path) -> None:
     place = LabPaths(directory=folder)
     place.logs.mkdir(parents=True)
     place.lock.touch()
@@ -117,13 +117,13 @@ def test_a_directory_with_other_things_in_it_is_left_alone(folder: Path) -> None
     assert (folder / "thesis.tex").exists()
 
 
-def test_a_directory_whose_path_is_too_long_for_sockets_is_a_sentence(folder: Path) -> None:
+def test_a_directory_whose_path_is_too_long_for_sockets_gives_a_clear_error(folder: Path) -> None:
     with pytest.raises(StandfastError, match="choose a shorter directory with --dir"):
         Lab.up(wanted(folder / ("x" * 100), isolated=False))
 
 
 @pytest.mark.long
-def test_a_sequencer_that_does_not_start_is_a_sentence(folder: Path) -> None:
+def test_a_sequencer_that_does_not_start_gives_a_clear_error(folder: Path) -> None:
     plan = structs.replace(wanted(folder, isolated=False), sequencer=("false",))
     with pytest.raises(StandfastError, match="the sequencer is not accepting connections"):
         Lab.up(plan)
@@ -171,7 +171,7 @@ FORBID = 'echo 0 >/proc/sys/user/max_user_namespaces && exec setpriv --bounding-
 
 
 @pytest.mark.long
-def test_where_namespaces_are_forbidden_the_lab_says_so_and_uses_the_loopback(
+def test_where_namespaces_are_forbidden_the_lab_reports_it_and_uses_the_loopback(
     folder: Path, namespaces_allowed: bool
 ) -> None:
     command = ("unshare", "-Ur", "sh", "-c", FORBID, "sh", *LAB, "--dir", str(folder), "up", "--no-daemons")

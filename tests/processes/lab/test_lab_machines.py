@@ -79,13 +79,13 @@ def test_commands_of_the_suite_are_in_the_path(shared: Lab) -> None:
     assert shared.node("vapp1").run(["fence_lab", "-o", "metadata"]).returncode == 0
 
 
-def test_a_command_that_does_not_exist_is_a_sentence(shared: Lab) -> None:
+def test_a_command_that_does_not_exist_gives_a_clear_error(shared: Lab) -> None:
     with pytest.raises(CommandStartError, match="vapp1: nonesuch: command not found") as failure:
         shared.node("vapp1").run(["nonesuch"])
     assert failure.value.status == 127
 
 
-def test_a_machine_that_does_not_exist_is_a_sentence(shared: Lab) -> None:
+def test_a_machine_that_does_not_exist_gives_a_clear_error(shared: Lab) -> None:
     with pytest.raises(StandfastError, match='unknown machine "vapp9"; choose one of core, vapp1, vapp2'):
         shared.node("vapp9").run(["true"])
     with pytest.raises(StandfastError, match='"core" is the client machine, not a cluster node'):
@@ -138,7 +138,7 @@ def test_killing_a_dead_node_changes_nothing(lab: Lab) -> None:
 
 
 @pytest.mark.long
-def test_a_command_whose_machine_dies_says_so(lab: Lab) -> None:
+def test_a_command_whose_machine_dies_reports_it(lab: Lab) -> None:
     ended: list[BaseException] = []
 
     def run() -> None:
@@ -252,7 +252,7 @@ def test_a_daemon_can_die_and_be_started_alone(lab: Lab) -> None:
 
 
 @pytest.mark.long
-def test_what_daemons_say_is_in_the_logs_with_the_node_s_name(folder: Path, isolated: bool) -> None:
+def test_daemon_output_is_logged_with_the_node_name(folder: Path, isolated: bool) -> None:
     daemon = ("sh", "-c", "echo begun; printf unfinished >&2")
     with Lab.up(LabOptions(directory=folder, isolated=isolated, daemon=daemon)) as lab:
         log = lab.place.log("vapp2")

@@ -146,7 +146,7 @@ def test_an_address_on_two_nodes_at_once_does_not_go_unseen(network_lab: Lab) ->
 
 
 @pytest.mark.long
-def test_moves_back_and_forth_are_heard_in_their_order(network_lab: Lab) -> None:
+def test_moves_back_and_forth_are_delivered_in_their_order(network_lab: Lab) -> None:
     rounds = 20
     for _ in range(rounds):
         for node in ("vapp1", "vapp2"):

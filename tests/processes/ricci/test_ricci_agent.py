@@ -147,7 +147,7 @@ def test_key_is_read_only_with_the_membership_permission() -> None:
             assert console.hear(ClusterFiles).key == ""
 
 
-def test_who_is_not_paired_hears_a_greeting_and_nothing_else() -> None:
+def test_unpaired_client_gets_only_the_greeting() -> None:
     with rig("vapp1") as cluster, agent(cluster.nodes[0]) as port:
         identity = cluster.folder / "console.pem"
         for call in (
@@ -171,7 +171,7 @@ def test_who_is_not_paired_hears_a_greeting_and_nothing_else() -> None:
             assert answer.code == "ricci-no-certificate"
 
 
-def test_agent_that_is_told_to_end_lets_a_command_finish() -> None:
+def test_agent_that_is_terminated_lets_a_command_finish() -> None:
     with rig("vapp1") as cluster, agent_process(node := cluster.nodes[0]) as (process, port):
         cluster.start(cluster.conf(cluster.service("web", '[ "$1" = stop ] && sleep 1')))
         cluster.owner("web")

@@ -75,7 +75,7 @@ def test_images_are_listed_with_those_who_boot_them(store) -> None:
         (("diff", "1", "3"), "its packages are not known"),
     ],
 )
-def test_what_would_keep_nodes_from_booting_is_refused(store, words, said) -> None:
+def test_change_that_prevents_booting_is_refused(store, words, said) -> None:
     status, output = run(*words)
     assert (status, said in output) == (1, True)
     assert store.list_numbers() == (1, 2, 3, 4)

@@ -119,7 +119,7 @@ def test_nodes_that_run_the_selected_image_are_not_rebooted(paths) -> None:
     assert roll_out(paths, replace(SITE, image=3), (), pytest.fail, 60) == []
 
 
-def test_failed_rollout_names_one_way_back(paths, tmp_path) -> None:
+def test_failed_rollout_names_one_rollback(paths, tmp_path) -> None:
     (tmp_path / "fails").touch()
     assert boot("rollout")[1].endswith(
         "a failed to boot. Not rebooted: b, c. To roll back: standfast boot image use 3 && standfast boot rollout\n"

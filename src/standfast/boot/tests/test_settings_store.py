@@ -13,7 +13,7 @@ from standfast.errors import ConfError
 SITE = Site(network="10.1.4.0/24", address="10.1.4.1", interface="eth0", domain="test.example.com")
 
 
-def test_what_was_changed_is_there(tmp_path) -> None:
+def test_changes_are_kept(tmp_path) -> None:
     paths = boot_paths_under(str(tmp_path))
     create_site(paths, SITE)
     edit_site(paths, lambda site: replace(site, image=2))

@@ -47,7 +47,7 @@ COMMANDS = (
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_busy_daemon_is_reported_in_a_sentence(
+def test_busy_daemon_gives_a_clear_error(
     command: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with tempfile.TemporaryDirectory(prefix="sf") as prefix:

@@ -214,7 +214,7 @@ def test_operation_is_carried_out(prefix: Path, daemon: Callable[[Callable[[Call
     )
 
 
-def test_strange_answer_is_a_sentence(
+def test_unexpected_answer_gives_a_clear_error(
     prefix: Path, daemon: Callable[[Callable[[Call], Reply]], None]
 ) -> None:
     daemon(lambda call: [Acknowledged()])

@@ -108,7 +108,7 @@ def test_copies_of_a_clone_share_one_fencing():
     ],
     ids=["recovered", "cleanup", "redefined", "other-change", "keeps-failing"],
 )
-def test_what_allows_another_fencing(event, fenced):
+def test_conditions_that_allow_another_fencing(event, fenced):
     cluster = ConstrainedCluster(write_service())
     assert fail(cluster) == [2]
     event(cluster)

@@ -32,7 +32,7 @@ def list_hosts(cluster, service=WEB):
         (["fencing by hand", "cut 1,3 2", "time 60000"], []),
     ],
 )
-def test_what_ends_a_debug_start(commands, hosts):
+def test_events_that_end_a_debug_start(commands, hosts):
     cluster = debug_on_node2()
     cluster.tell(*commands)
     assert list_hosts(cluster) == hosts

@@ -13,7 +13,7 @@ DEAD = FencePath(
 )
 
 
-def test_device_that_would_fail_is_told_when_the_first_node_finds_it_and_when_none_does_any_more() -> None:
+def test_failing_device_is_reported_at_the_first_failure_and_after_the_last() -> None:
     story = ClusterStory()
     for command in ("nodes 1 2 3", "begin"):
         story.narrator(command)

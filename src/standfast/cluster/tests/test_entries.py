@@ -37,7 +37,7 @@ def test_entry_is_read_back_equal(entry: Entry) -> None:
 
 
 @pytest.mark.parametrize("payload", [b"", b"{}", b'{"type":"Hello"}', b"\xff", b'{"type":"Jump"}'])
-def test_what_no_version_of_ours_wrote_is_not_read(payload: bytes) -> None:
+def test_foreign_data_is_not_read(payload: bytes) -> None:
     with pytest.raises(msgspec.DecodeError):
         decode(payload)
 

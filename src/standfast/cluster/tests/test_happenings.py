@@ -44,7 +44,7 @@ STARTED = ServiceScriptEvent(
         (STARTED, "", (("node_state", "up"),), False),
     ],
 )
-def test_script_hears_what_its_filters_let_through(
+def test_script_receives_only_events_that_match_its_filters(
     happening: ScriptEvent, kind: str, conditions: Arguments, heard: bool
 ) -> None:
     script = EventScript(name="x", kind=kind, conditions=conditions, file="/x")
@@ -89,7 +89,7 @@ def nodes_heard_of(*commands: str) -> list[str]:
         ),
     ],
 )
-def test_scripts_hear_of_machines_and_not_of_their_daemons(
+def test_scripts_receive_node_events_but_not_daemon_restarts(
     commands: tuple[str, ...], heard: list[str]
 ) -> None:
     assert nodes_heard_of(*commands) == heard

@@ -255,7 +255,7 @@ def test_full_stop_keeps_the_file_of_a_pending_offer(pending):
     assert list_disk_versions(pending) == [1, 2]
 
 
-def test_update_that_overtakes_a_pending_offer_says_so(pending):
+def test_update_that_overtakes_a_pending_offer_reports_it(pending):
     other = make_service("new", 3)
     assert (
         "this update discards version 2 of node2, which is not active"

@@ -87,7 +87,7 @@ def test_reasons_are_given_for_what_does_not_simply_move() -> None:
     assert (guest.target, guest.because) == ("node2", "while it runs")
 
 
-def test_what_is_frozen_or_locked_is_said_to_stay() -> None:
+def test_frozen_or_locked_service_is_predicted_to_stay() -> None:
     story = ("service web", "service mail", "begin")
     (frozen,) = forecast_moves(known_after(*story, "ask -Z mail by=1"), drained(1)).moves
     assert (frozen.service, frozen.target, "standfast service unfreeze" in frozen.because) == (

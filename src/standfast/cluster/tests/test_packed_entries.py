@@ -42,7 +42,7 @@ def test_short_entry_goes_as_it_is(entry: Entry) -> None:
     assert unpack_entry(message) == entry
 
 
-def test_what_cannot_be_compressed_enough_is_not_sent() -> None:
+def test_entry_that_is_too_long_after_compression_is_not_sent() -> None:
     noise = random.Random(1).randbytes(16 * 1024 * 1024).hex()
     assert pack_entry(replace(LONG, incarnation=Incarnation(noise))) is None
 

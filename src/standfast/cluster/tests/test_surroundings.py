@@ -40,7 +40,7 @@ def waits(state: ClusterState) -> bool:
     )
 
 
-def test_what_waits_is_tried_again_when_a_link_or_a_mount_has_changed() -> None:
+def test_waiting_service_is_retried_after_a_link_or_mount_change() -> None:
     first = told(waiting(), "a")
     assert waits(first)  # nobody knows what was before
     assert waits(told(first, "a"))

@@ -83,7 +83,7 @@ def test_unknown_service_has_no_location_and_no_reason() -> None:
     assert explain_other_nodes(state, ServiceName("ftp"), state.now_ms) == ()
 
 
-def test_nobody_is_told_to_end_a_new_service_for_which_the_nodes_still_look() -> None:
+def test_no_stop_is_advised_while_a_new_service_is_being_probed() -> None:
     state = known_after(*TWO)
     (new,) = (one for one in create_service_records(state.config, may_run_on=(NodeId(3),)) if one.name == WEB)
     state = replace(state, services=upsert_record(state.services, replace(new, state=ServiceState.DISABLED)))

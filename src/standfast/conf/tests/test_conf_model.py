@@ -159,7 +159,7 @@ def test_every_whole_number_is_read(number: int, blank: str) -> None:
 
 
 @given(st.text())
-def test_what_is_not_a_whole_number_is_never_guessed(text: str) -> None:
+def test_invalid_integer_is_never_guessed(text: str) -> None:
     number = read_integer(text)
     assert number is None or int(text) == number
 

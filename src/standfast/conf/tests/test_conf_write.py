@@ -18,7 +18,7 @@ def test_examples_of_the_specification_are_canonical(example: str) -> None:
 
 
 @given(DOCUMENTS)
-def test_what_is_written_is_read_again(document: Document) -> None:
+def test_written_file_is_parsed_back(document: Document) -> None:
     assert bare_document(parse("f", render_canonical_xml(document).encode())) == bare_document(document)
 
 

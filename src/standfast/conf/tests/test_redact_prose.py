@@ -41,7 +41,7 @@ SECRET = """g3h"e<i>m & 'x' ü"""
         "-----BEGIN PRIVATE KEY-----\ngeheim",
     ],
 )
-def test_what_looks_like_a_secret_is_hidden_and_so_is_one_that_is_known(text: str) -> None:
+def test_apparent_and_known_secrets_are_masked(text: str) -> None:
     assert "geheim" not in make_redactor(("geheim",))(text)
     if not text.startswith("logged"):
         assert "geheim" not in make_redactor(())(text)
@@ -59,7 +59,7 @@ def test_what_looks_like_a_secret_is_hidden_and_so_is_one_that_is_known(text: st
         "/etc/cluster/authkey is root's alone\n",
     ],
 )
-def test_what_is_no_secret_stays(text: str) -> None:
+def test_other_text_is_not_masked(text: str) -> None:
     assert make_redactor(("geheim", "****", ""))(text) == text
 
 

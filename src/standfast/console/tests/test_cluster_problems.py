@@ -91,12 +91,12 @@ def test_well_cluster_has_no_problems() -> None:
     assert problems(heard("a", status()), heard("b", status())) == []
 
 
-def test_node_with_quorum_speaks_before_one_with_a_newer_view() -> None:
+def test_status_of_a_quorate_node_is_preferred_to_a_newer_view() -> None:
     picture = shown(heard("a", status(quorate=False, view_id=9)), heard("b", status()))
     assert (picture.spokesman, picture.quorate) == ("b", True)
 
 
-def test_old_word_counts_only_while_nobody_else_speaks() -> None:
+def test_stale_status_is_used_only_without_a_current_one() -> None:
     old = heard("a", status(view_id=9), heard_ms=NOW_MS - 60_000, fault="nothing answers")
     assert shown(old, heard("b", status())).spokesman == "b"
     assert shown(old).spokesman == "a"
@@ -106,7 +106,7 @@ def test_old_word_counts_only_while_nobody_else_speaks() -> None:
     )
 
 
-def test_node_that_was_just_lost_speaks_no_more() -> None:
+def test_status_of_a_disconnected_node_is_not_used() -> None:
     lost = heard("a", status(view_id=9), fault="it has hung up")
     assert shown(lost, heard("b", status())).spokesman == "b"
 

@@ -20,7 +20,7 @@ def fill(database: Database) -> None:
             database.execute("REPLACE INTO records VALUES ('x', ?, ?)", (str(number), b"x" * 500))
 
 
-def test_who_is_signed_in_can_look_while_the_disk_is_full(tmp_path: Path) -> None:
+def test_signed_in_user_can_view_pages_while_the_disk_is_full(tmp_path: Path) -> None:
     database, now_ms = Database(tmp_path / "db"), [0]
     sessions = Sessions(database, lambda: now_ms[0])
     code, _ = sessions.create_session(

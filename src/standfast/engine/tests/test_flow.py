@@ -93,7 +93,7 @@ def test_a_sender_that_ignores_its_limit_is_noticed() -> None:
     assert answers == [*[True] * (len(answers) - 1), False]
 
 
-def test_who_is_gone_takes_its_messages_along() -> None:
+def test_messages_of_a_departed_member_are_dropped() -> None:
     flow = flow_of(ONE, TWO)
     flow.push(ONE, b"lost")
     flow.push(TWO, b"kept")

@@ -99,7 +99,7 @@ def test_four_devices_as_older_files_have_them_are_kept_in_order() -> None:
         (metadata("off", "monitor"), "off", "0 off"),
     ],
 )
-def test_agent_that_cannot_do_the_parts_is_told_the_whole(known: AgentMetadata, given: str, cut: str) -> None:
+def test_agent_without_off_and_on_gets_the_whole_action(known: AgentMetadata, given: str, cut: str) -> None:
     assert marked(step("a", action=given), known=known) == ([cut], [], "")
 
 
@@ -141,7 +141,7 @@ def test_two_supplies_are_off_at_one_moment_even_where_each_could_reboot() -> No
     assert marked(step("a"), step("b"), known=with_method("cycle")) == both
 
 
-def test_agent_without_metadata_is_told_what_the_file_says() -> None:
+def test_agent_without_metadata_gets_the_configured_options() -> None:
     assert marked(step("silent"), known=FULL) == (["0 "], [], "")
 
 
@@ -301,7 +301,7 @@ def test_plugs_are_the_last_ones_given() -> None:
     assert get_configured_plugs((("uuid", "42-1"), ("port", "1"))) == ("42-1",)
 
 
-def test_what_an_agent_said_is_one_line_of_bounded_length() -> None:
+def test_agent_output_becomes_one_line_of_bounded_length() -> None:
     assert shorten_agent_output(" no\n\tpower\x1b ") == "no power"
     assert len(shorten_agent_output("x" * 1000)) == AGENT_OUTPUT_CHARS_MAX
 

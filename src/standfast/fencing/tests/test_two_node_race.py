@@ -12,7 +12,7 @@ from standfast.ids import NodeId
 from standfast.wire.client_reachability import NetworkProbe
 
 
-def test_who_runs_more_goes_first_and_of_equals_the_lower_id() -> None:
+def test_node_with_more_services_goes_first_and_ties_go_to_the_lower_id() -> None:
     one, two = NodeId(1), NodeId(2)
     assert wins_tiebreak(one, two, {})
     assert not wins_tiebreak(two, one, {})

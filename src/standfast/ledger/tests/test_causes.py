@@ -97,7 +97,7 @@ def test_first_start_of_a_service_is_not_explained_by_its_being_the_first() -> N
     assert describe_state_cause(runs) == "it was enabled, and vapp1 was the best node for it"
 
 
-def test_failed_start_is_told_beside_the_request() -> None:
+def test_failed_start_is_reported_beside_the_request() -> None:
     found = locate_service(
         told(
             REQUEST,

@@ -22,7 +22,7 @@ def at(ms: int) -> int:
     return (ms - START_MS) // 1000
 
 
-def test_who_told_what_each_attempt_and_where_the_time_went() -> None:
+def test_fencing_report_has_its_attempts_and_time_breakdown() -> None:
     found = find_last_fencing(SPLIT, "vapp1", NODES, START_MS + 60_000)
     assert found is not None
     assert [(said.node, at(said.at_ms)) for said in found.heard] == [("vapp1", 5), ("vapp2", 12)]
@@ -39,7 +39,7 @@ def test_who_told_what_each_attempt_and_where_the_time_went() -> None:
     ]
 
 
-def test_fencing_that_continues_is_told_until_now() -> None:
+def test_fencing_that_continues_is_reported_until_now() -> None:
     found = find_last_fencing(SPLIT[:6], "vapp1", NODES, START_MS + 60_000)
     assert found is not None
     assert (found.ended_ms, found.attempts[0].ended_ms) == (None, None)

@@ -45,7 +45,7 @@ def test_fencing_has_all_attempts() -> None:
     assert [step.text for step in one.attempts] == ["attempt 1 by vapp2 failed: no answer"]
 
 
-def test_what_operators_asked_is_reported_with_the_command() -> None:
+def test_operator_request_is_reported_with_its_command() -> None:
     (deed,) = page().deeds
     assert (deed.operator, deed.command) == ("anna from 10.1.4.9", "clusvcadm -r db -m vapp1")
 
@@ -56,7 +56,7 @@ def test_part_of_the_time_and_one_service_can_be_asked_for() -> None:
     assert page(service="service:web").deeds == ()
 
 
-def test_quorum_that_was_lost_is_told_for_each_node() -> None:
+def test_quorum_that_was_lost_is_reported_for_each_node() -> None:
     lines = told(
         (1, "quorum.lost", "vapp1", {"text": "it hears no other node"}),
         (35, "quorum.regained", "vapp1", {}),

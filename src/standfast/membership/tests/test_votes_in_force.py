@@ -49,7 +49,7 @@ def folded(*happened: QuorumEvent, table: VoteTable = FIVE) -> Ballot:
 
 
 @given(members, st.lists(events, max_size=8), members)
-def test_engine_that_is_told_counts_as_the_state_does(
+def test_engine_with_updated_votes_agrees_with_the_state(
     first: tuple[NodeId, ...], happened: list[QuorumEvent], last: tuple[NodeId, ...]
 ) -> None:
     state = folded(MembersChanged(first), *happened, MembersChanged(last))
@@ -57,7 +57,7 @@ def test_engine_that_is_told_counts_as_the_state_does(
     assert apply_quorum_event(engine, VoteTableChanged(build_active_vote_table(state))) == state
 
 
-def test_nothing_is_told_while_the_configuration_holds() -> None:
+def test_no_votes_are_sent_while_the_configuration_applies() -> None:
     assert build_active_vote_table(folded(MembersChanged(NODES))) == FIVE
 
 

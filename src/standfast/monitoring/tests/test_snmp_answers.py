@@ -54,7 +54,7 @@ def test_long_list_is_cut_within_its_line() -> None:
     assert text.endswith("...")
 
 
-def test_what_cannot_be_answered_does_not_disturb_the_next_question() -> None:
+def test_failed_query_does_not_affect_the_next() -> None:
     questions = f"PING\nset\n{TOP}.2.1.0\nstring x\nget\nno.oid\nwhat\n"
     questions += f"get\n{TOP}.2.1\ngetnext\n{TOP}.9\ngetnext\n{TOP}\n\nPING\n"
     assert talk(DEAD, questions) == [

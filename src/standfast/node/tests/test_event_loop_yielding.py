@@ -87,7 +87,7 @@ def test_standstill_is_taken_in_at_once_with_all_that_came_before() -> None:
     run(work)
 
 
-def test_what_is_done_once_in_a_period_comes_at_the_same_time() -> None:
+def test_periodic_checks_coincide() -> None:
     async def wait() -> tuple[float, float, float]:
         now_s = asyncio.get_running_loop().time()
         return now_s, compute_aligned_delay_s(1.0), compute_aligned_delay_s(2.0)

@@ -280,7 +280,7 @@ def test_process_that_got_the_number_of_an_agent_is_left_alone(notes: Path) -> N
         child.wait(WAIT_S_MAX)
 
 
-def test_last_line_is_the_last_one_that_says_something() -> None:
+def test_last_line_is_the_last_one_that_reports_itmething() -> None:
     assert (output.extract_last_line("one\n two \n\n"), output.extract_last_line("\n")) == ("two", "")
     assert output.extract_last_line("ocf-exit-reason:No such file\n") == "No such file"
 

@@ -217,7 +217,7 @@ def test_stop_that_fails_is_done_where_the_check_says_that_nothing_runs(tmp_path
     with_lamp(tmp_path, work)
 
 
-def test_password_that_an_agent_prints_is_told_to_nobody(tmp_path: Path) -> None:
+def test_password_that_an_agent_prints_is_never_shown(tmp_path: Path) -> None:
     async def work(lamp: Lamp) -> None:
         lamp.ends("start", 1)
         assert (await lamp.walk(begin_start_walk(lamp.root))).text.endswith("login **** refused")

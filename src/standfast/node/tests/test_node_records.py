@@ -179,7 +179,7 @@ def test_history_file_is_put_aside_when_it_is_long(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("event", ["config.not-written", "engine.notice"])
-def test_what_somebody_has_to_look_at_soon_is_a_warning_in_the_log(
+def test_event_that_needs_attention_is_logged_as_a_warning(
     event: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     NodeHistory(tmp_path / "history.log").add(event, "vapp1", "why")

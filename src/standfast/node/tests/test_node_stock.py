@@ -177,7 +177,7 @@ def test_damaged_note_of_the_boot_says_that_any_service_may_run(tmp_path: Path) 
     assert read_initial_stop_record(booted, BOOT) == InitialStopRecord(BOOT)
 
 
-def test_what_was_adopted_is_not_noted_as_stopped(tmp_path: Path) -> None:
+def test_adopted_service_is_not_recorded_as_stopped(tmp_path: Path) -> None:
     left = Left(tmp_path, "web", "db")
     Path(f"{left.scripts['web']}.runs").touch()
     left.take_stock()

@@ -151,7 +151,7 @@ def test_quorum_device_is_not_reckoned_and_that_is_reported(conf: Path) -> None:
     )
 
 
-def test_what_is_not_compared_is_reported(conf: Path) -> None:
+def test_omissions_from_the_comparison_are_reported(conf: Path) -> None:
     edit(conf, "<service ", '<service name="new"/><service ')
 
     _, out, _ = replay(LOST, "--conf", conf)
@@ -237,7 +237,7 @@ def test_record_that_leads_to_another_state_is_reported(tmp_path: Path) -> None:
     assert "the state differs from the recording" in err
 
 
-def test_what_a_later_release_recorded_is_named_and_the_rest_played(tmp_path: Path) -> None:
+def test_lines_of_a_later_release_are_named_and_the_rest_is_replayed(tmp_path: Path) -> None:
     head, _, tail = gzip.decompress(LOST.read_bytes()).rpartition(b'"type":"Delivered"')
     (tmp_path / "record").write_bytes(head + b'"type":"Levitated"' + tail)
 
@@ -261,7 +261,7 @@ def test_defect_that_ended_a_daemon_is_shown(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("option", [("--at", "25:00"), ("--since", "lately"), ("--until", "")])
-def test_what_is_no_time_is_named(option: tuple[str, str]) -> None:
+def test_invalid_time_is_named(option: tuple[str, str]) -> None:
     status, out, err = replay(LOST, *option)
 
     assert (status, out) == (2, "")

@@ -82,7 +82,7 @@ def test_full_disk_is_a_reason_only_for_what_may_write_there(failed: str, disks:
     assert {found.rpartition("/")[2] for found in find_required_file_systems(tree, key)} == disks
 
 
-def test_what_is_started_after_a_resource_may_need_it() -> None:
+def test_later_resource_may_depend_on_an_earlier_one() -> None:
     b = ResourceKey("service:s/script:a/script:b")
     assert find_resource_and_successors(tree_of(TREE), b) == {b, "service:s/script:a/x"}
 

@@ -269,7 +269,7 @@ def test_child_type_that_an_agent_declares_twice_counts_once() -> None:
     assert [(child.name, child.start_level) for child in root.children] == [("2", 3)]
 
 
-def test_what_has_no_effect_is_reported() -> None:
+def test_setting_without_effect_is_reported() -> None:
     found = forest(
         '<service name="s" colour="red"><ip ref="1" monitor_link="0" __enforce_timeouts="1">'
         '<action name="status" interval="5"/></ip>'

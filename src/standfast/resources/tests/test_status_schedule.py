@@ -47,7 +47,7 @@ def test_file_system_is_checked_at_the_times_of_the_worked_example() -> None:
     ]
 
 
-def test_what_fails_has_been_unseen_since_its_last_check() -> None:
+def test_failure_is_dated_from_the_last_check() -> None:
     schedule, _ = begin_check_round(create_check_schedule(tree_of(FS), 0, round_ms=POLL_MS), 30_000)
     assert (
         compute_ms_since_last_check(schedule, {F}, 60_000, 60_500) == 60_500

@@ -140,7 +140,7 @@ def test_failed_stop_does_not_end_the_way_down_but_a_failed_start_ends_the_way_u
     assert (up, started.ok) == (["start fs:f"], False)
 
 
-def test_what_runs_on_is_told_to_its_agent_as_it_was_when_it_started() -> None:
+def test_running_resource_keeps_the_parameters_of_its_start() -> None:
     """A tree that an earlier release has kept has other words for it, and the agent notes its state by them."""
     old, new = tree_of(OLD), tree_of(OLD.replace("</service>", '<script name="i" file="/i"/></service>'))
     script = structs.replace(new.children[-1], instance="i.script")

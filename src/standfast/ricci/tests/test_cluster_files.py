@@ -39,7 +39,7 @@ def files(place: NodePaths) -> dict[str, bytes]:
     return {path.name: path.read_bytes() for path in place.cluster_conf.parent.iterdir() if path.is_file()}
 
 
-def test_key_of_an_earlier_cluster_gives_way_and_is_kept(place: NodePaths) -> None:
+def test_key_of_an_earlier_cluster_is_replaced_and_kept(place: NodePaths) -> None:
     place.cluster_conf.parent.mkdir(parents=True)
     place.cluster_conf.with_name("authkey").write_bytes(OLD_KEY)
     assert found(place) == ""
@@ -47,7 +47,7 @@ def test_key_of_an_earlier_cluster_gives_way_and_is_kept(place: NodePaths) -> No
     assert {path.stat().st_mode & 0o077 for path in place.cluster_conf.parent.glob("authkey*")} == {0}
 
 
-def test_where_cluster_conf_cannot_be_written_the_key_is_as_before(place: NodePaths) -> None:
+def test_key_is_restored_if_cluster_conf_cannot_be_written(place: NodePaths) -> None:
     in_the_way = place.cluster_conf.with_name(f".cluster.conf.new.{os.uname().nodename}.{os.getpid()}")
     in_the_way.mkdir(parents=True)
     assert found(place) == "conf-not-written"
@@ -81,7 +81,7 @@ def test_cluster_is_not_taken_from_a_node_whose_daemon_runs(place: NodePaths) ->
     assert list(files(place)) == ["cluster.conf.old"]
 
 
-def test_who_may_only_look_reads_no_passwords(place: NodePaths) -> None:
+def test_viewer_reads_no_passwords(place: NodePaths) -> None:
     found(place)
     with pytest.raises(StandfastError):
         read_files(place, frozenset({Right.VIEW, Right.SERVICE_CMD, Right.NODE_CMD, Right.REMOVE}))

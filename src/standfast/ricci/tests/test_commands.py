@@ -73,7 +73,7 @@ def test_file_of_the_console_is_read_under_a_name_that_says_nothing_of_the_node(
         (("clusvcadm", "-d", "web"), frozenset({Right.VIEW, Right.CONFIG}), "ricci-right"),
     ],
 )
-def test_what_nobody_or_not_this_user_may_do_is_refused(
+def test_forbidden_command_is_refused(
     tmp_path: Path, command: tuple[str, ...], rights: frozenset[Right], code: str
 ) -> None:
     async def story(commands: CommandRunner) -> None:
@@ -92,7 +92,7 @@ async def begun(*words: str, only_looks: bool) -> tuple[RunningCommand, asyncio.
     return RunningCommand(process, only_looks=only_looks), process
 
 
-def test_what_only_looks_ends_with_its_console() -> None:
+def test_read_only_command_ends_when_its_console_disconnects() -> None:
     async def story() -> None:
         running, process = await begun("sh", "-c", "yes & yes", only_looks=True)
         async with asyncio.TaskGroup() as tasks:
@@ -104,7 +104,7 @@ def test_what_only_looks_ends_with_its_console() -> None:
     asyncio.run(story())
 
 
-def test_what_changes_something_continues_however_much_it_says(tmp_path: Path) -> None:
+def test_changing_command_continues_whatever_its_output(tmp_path: Path) -> None:
     words = f"echo begun; read line; head -c 9000000 /dev/zero; echo done >{tmp_path / 'result'}"
 
     async def story() -> None:

@@ -35,7 +35,7 @@ def test_each_wrong_guess_makes_the_next_slower_and_the_fourth_shuts_the_door() 
     assert get_block_remaining_ms(failed(WRONG_MAX), "10.1.4.8", 0) == 0
 
 
-def test_who_continues_waits_longer_up_to_an_hour() -> None:
+def test_repeated_failures_lengthen_the_delay_up_to_an_hour() -> None:
     assert get_block_remaining_ms(failed(2 * WRONG_MAX), HOST, 0) == 2 * BLOCK_MS
     assert get_block_remaining_ms(failed(50 * WRONG_MAX), HOST, 0) == BLOCK_MS_MAX
 

@@ -23,5 +23,5 @@ def test_service_that_no_note_knows_may_run(
     assert choose_startup_action(WEB, may_run=may_run, stopped=stopped) is look
 
 
-def test_what_may_run_is_never_noted_as_stopped() -> None:
+def test_possibly_running_service_is_never_recorded_as_stopped() -> None:
     assert find_known_stopped([WEB, DB], [WEB]) == {DB}

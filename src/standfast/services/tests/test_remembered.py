@@ -20,7 +20,7 @@ def test_only_the_last_ones_are_kept() -> None:
     assert copied(given[0]) is not results[0]
 
 
-def test_what_was_asked_for_last_stays_longest() -> None:
+def test_least_recently_used_entry_is_evicted_first() -> None:
     copied, active = cache_by_identity(list), [0]
     first = copied(active)
     for number in range(2 * CACHE_SIZE):

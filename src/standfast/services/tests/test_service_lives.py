@@ -149,7 +149,7 @@ def test_no_life_breaks_a_rule_and_every_request_is_answered_in_the_end(commands
 
 @settings(max_examples=60)
 @given(lives)
-def test_what_is_to_run_runs_in_the_end_or_an_operator_stopped_it(commands: list[str]) -> None:
+def test_enabled_service_eventually_runs_unless_an_operator_stopped_it(commands: list[str]) -> None:
     life = ended_well(lived(commands))
     resting = {ServiceState.STARTED, ServiceState.DISABLED, ServiceState.FAILED}
     waiting = [r for r in life.records if r.state not in resting and not r.frozen and not r.parked]

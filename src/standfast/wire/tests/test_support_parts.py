@@ -15,7 +15,7 @@ def test_part_comes_as_it_went() -> None:
     assert unpack_files(pack_files_within(FILES, 10_000)) == FILES
 
 
-def test_what_is_too_long_loses_the_oldest_lines_of_its_longest_file() -> None:
+def test_oversized_bundle_loses_the_oldest_lines_of_its_longest_file() -> None:
     chance = random.Random(7)
     lines = [f"{number} {chance.randbytes(30).hex()}\n" for number in range(5000)]
     small, long = unpack_files(pack_files_within((FILES[0], SupportFile("log", "".join(lines))), 50_000))

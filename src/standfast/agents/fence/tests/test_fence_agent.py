@@ -69,7 +69,7 @@ def test_key_that_looks_like_the_action_is_no_reboot(key: str) -> None:
 
 
 @given(st.lists(st.tuples(st.sampled_from(["port", "plug", "passwd", "delay", "#"]), st.text(max_size=20))))
-def test_what_is_read_is_keys_of_the_agent_alone(lines: list[tuple[str, str]]) -> None:
+def test_only_the_agents_keys_are_read(lines: list[tuple[str, str]]) -> None:
     options = parse_option_lines(AGENT, "\n".join(f"{key}={value}" for key, value in lines), StringIO())
     assert set(options) <= {option.name for option in AGENT.options}
     assert "" not in options.values()

@@ -21,7 +21,7 @@ class HeldUp(socket.socket):
         return sent
 
 
-def test_answer_that_waits_behind_others_is_heard_by_an_agent_that_was_held_up() -> None:
+def test_delayed_agent_receives_an_answer_queued_behind_others() -> None:
     near, far = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with HeldUp(fileno=near.detach()) as held_up, far:
         claim = Claim(Interface(name="eth0", mac=OWN), ADDRESS, held_up)

@@ -133,7 +133,7 @@ def test_a_node_with_its_domain_in_its_name_can_be_admitted(paths) -> None:
     assert list(read_admission_tokens(paths)) == ["vapp1.test.example.com"]
 
 
-def test_a_token_that_is_none_is_refused(paths, site) -> None:
+def test_invalid_token_is_refused(paths, site) -> None:
     create_admission_token(paths, "vapp1")
     body = told(paths, read_admission_tokens(paths)["vapp1"]).replace("token ", "token é")
     with pytest.raises(RefusedError, match="this is not the machine that was admitted"):
@@ -158,7 +158,7 @@ def test_only_the_machine_itself_is_admitted(paths, site, caller, said) -> None:
     assert read_machine_secret(paths, "vapp1") == ""
 
 
-def test_what_was_not_told_for_this_admission_is_refused(paths, site, tmp_path) -> None:
+def test_identity_of_another_admission_is_refused(paths, site, tmp_path) -> None:
     create_admission_token(paths, "vapp1")
     token = read_admission_tokens(paths)["vapp1"]
     other = boot_paths_under(str(tmp_path / "other"))

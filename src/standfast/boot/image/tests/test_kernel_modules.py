@@ -16,7 +16,7 @@ alias pci:v00008086d0000100E* e1000
 """
 
 
-def test_what_a_module_needs_is_loaded_before_it() -> None:
+def test_module_dependencies_are_loaded_first() -> None:
     found = resolve_module_dependencies(DEPENDENCIES, "", ("virtio_net",))
     assert found.files == (
         "kernel/net/core/failover.ko",
@@ -25,7 +25,7 @@ def test_what_a_module_needs_is_loaded_before_it() -> None:
     )
 
 
-def test_what_the_kernel_has_inside_is_not_missed() -> None:
+def test_builtin_modules_are_not_reported_missing() -> None:
     found = resolve_module_dependencies(
         DEPENDENCIES, "kernel/drivers/virtio/virtio-pci.ko\n", ("virtio_pci", "nonsense")
     )

@@ -18,7 +18,7 @@ IMAGE = Manifest(
 )
 
 
-def test_what_is_written_is_read() -> None:
+def test_encoding_round_trips() -> None:
     assert parse_manifest(render_manifest(IMAGE), "manifest") == IMAGE
     assert IMAGE.layers == (ROOT,)
 
@@ -35,7 +35,7 @@ def test_what_is_written_is_read() -> None:
         b"\xff\xfe",
     ],
 )
-def test_what_is_no_list_is_refused(text) -> None:
+def test_invalid_list_is_refused(text) -> None:
     with pytest.raises(StandfastError, match=r"^manifest: "):
         parse_manifest(text, "manifest")
 

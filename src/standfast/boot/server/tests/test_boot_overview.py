@@ -278,7 +278,7 @@ def test_edit_without_a_new_version_is_reported(text, advice):
 @pytest.mark.parametrize(
     ("images", "is_loop"), [((4, 4, 4), True), ((4, 4), False), ((2, 4, 4), False), ((4, 4, 4, 3), False)]
 )
-def test_node_that_keeps_restarting_is_named_with_the_way_back(images, is_loop):
+def test_node_that_keeps_restarting_is_named_with_the_rollback(images, is_loop):
     boots = tuple(boot(image, ("first", 1280), ("root", 1290)) for image in images)
     seen = observe(replace(JOINED, boots=(*JOINED.boots, *boots)))
 

@@ -75,7 +75,7 @@ def test_the_last_boots_of_a_node_are_kept(tmp_path) -> None:
 @pytest.mark.parametrize(
     "words", [{}, {"stage": "root"}, {"stage": "x", "uptime": "1", "image": "1"}, {"uptime": "nan"}]
 )
-def test_what_is_no_stage_is_refused(tmp_path, words) -> None:
+def test_unknown_stage_is_refused(tmp_path, words) -> None:
     paths = boot_paths_under(str(tmp_path))
     with pytest.raises(RefusedError):
         record_stage(paths, "vapp1", {"stage": "root", "image": "1"} | words if "uptime" in words else words)

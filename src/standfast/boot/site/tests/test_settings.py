@@ -35,7 +35,7 @@ address = "10.1.4.201"
 """
 
 
-def test_what_is_written_is_read() -> None:
+def test_encoding_round_trips() -> None:
     site = replace(SITE, nodes=(VAPP1, VAPP2), image=4, root=RootMode.NFS, dns=("10.1.4.9",), http_port=8080)
     assert parse_settings(render_settings(site), "boot.toml") == site
 
@@ -88,7 +88,7 @@ def test_any_change_is_read_back(first, second, image) -> None:
         ("root = “nfs”", "(left double quotation mark, U+201C), probably pasted"),
     ],
 )
-def test_what_cannot_be_used_is_named(line, said) -> None:
+def test_unusable_value_is_named(line, said) -> None:
     rows = {"mac": 'mac = "00:0c:29:10:52:d9"', "address": 'address = "10.1.4.9"'} | {
         line.split(" ")[0]: line
     }
@@ -120,7 +120,7 @@ def test_a_range_stands_for_its_names() -> None:
 
 
 @pytest.mark.parametrize("word", ["vapp[1-", "vapp[3-1]", "vapp[]", "vapp[1-999999]", "v[1][2]", "vapp[1,1]"])
-def test_what_is_no_range_is_refused(word) -> None:
+def test_invalid_range_is_refused(word) -> None:
     with pytest.raises(ConfError, match=r"vapp|v\["):
         expand_node_ranges([word])
 

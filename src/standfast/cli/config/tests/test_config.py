@@ -167,12 +167,12 @@ def test_difference_names_the_passwords_that_differ_and_shows_none(files: comman
     assert run(files, "diff") == (1, "fencedevices/fencedevice p: passwd **** becomes ****\n", "")
 
 
-def test_file_that_differs_in_layout_alone_is_told_to_do_so(files: command.ConfigPaths) -> None:
+def test_difference_only_in_layout_is_reported_as_such(files: command.ConfigPaths) -> None:
     files.cluster_conf.write_text(conf(4, port=6000).replace("><cman", ">\n\n<cman"))
     assert run(files, "diff") == (1, "only comments, layout or the order of attributes differ\n", "")
 
 
-def test_way_back_is_a_new_version_that_says_what_the_old_one_said(files: command.ConfigPaths) -> None:
+def test_rollback_is_a_new_version_with_the_old_content(files: command.ConfigPaths) -> None:
     daemon = Daemon()
     assert run(files, "rollback", "1", daemon=daemon)[0] == 1
     assert daemon.proposed == ""

@@ -138,7 +138,7 @@ def test_plan_that_cannot_be_done_says_why_and_not_how(tmp_path: Path) -> None:
     assert run(tmp_path, "apply", daemon=Daemon(refused), said="yes")[0] == 1
 
 
-def test_plan_that_touches_no_service_says_so(tmp_path: Path) -> None:
+def test_plan_that_touches_no_service_reports_it(tmp_path: Path) -> None:
     assert "noted):\n  nothing\n" in run(tmp_path, "plan", daemon=Daemon(Plan(id="1", old=1, new=2)))[1]
 
 

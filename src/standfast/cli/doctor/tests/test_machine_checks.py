@@ -47,7 +47,7 @@ def told(seen: MachineFacts) -> list[tuple[str, str, str]]:
         (MachineFacts(kernel=(4, 19)), "kernel", "Linux 4.19 lacks pidfd_open(2); 5.3 or later is required"),
     ],
 )  # fmt: skip
-def test_what_does_not_fit_is_an_error(seen: MachineFacts, subject: str, words: str) -> None:
+def test_mismatch_is_an_error(seen: MachineFacts, subject: str, words: str) -> None:
     assert told(seen) == [(Grade.ERROR, subject, words)]
 
 

@@ -47,7 +47,7 @@ def events(folder: Path, answer: Answer | BaseException, *argv: str) -> tuple[in
     return status, [" ".join(line.split()[2:]) for line in out.getvalue().splitlines()]
 
 
-def test_what_happened_while_the_node_was_away_stands_between_what_it_remembers(tmp_path: Path) -> None:
+def test_events_from_an_absence_are_merged_in_order(tmp_path: Path) -> None:
     assert events(tmp_path, OWN) == (
         0,
         [

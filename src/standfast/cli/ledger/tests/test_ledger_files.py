@@ -67,7 +67,7 @@ def test_line_of_a_later_release_is_read(tmp_path) -> None:
     assert list_ledger_warnings(str(tmp_path), 0, LAST) == ()
 
 
-def test_gap_is_told_and_a_damaged_one_is_none(tmp_path) -> None:
+def test_gap_is_reported_and_a_damaged_gap_record_is_ignored(tmp_path) -> None:
     files = folder(tmp_path)
     (files / GAP_FILE).write_text('{"since_ms":1,"until_ms":2}')
     gap = read_ledger(str(tmp_path), 0, LAST)[1]
@@ -77,7 +77,7 @@ def test_gap_is_told_and_a_damaged_one_is_none(tmp_path) -> None:
     assert read_ledger(str(tmp_path), 0, LAST)[1] is None
 
 
-def test_machine_without_a_ledger_says_so(tmp_path) -> None:
+def test_machine_without_a_ledger_reports_it(tmp_path) -> None:
     assert read_ledger(str(tmp_path), 0, LAST) == ([], None)
     (told,) = list_ledger_warnings(str(tmp_path), 0, LAST)
     assert "No such file or directory; the daemon creates the event log" in told

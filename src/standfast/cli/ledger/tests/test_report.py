@@ -156,13 +156,13 @@ def test_html_is_one_file_in_which_text_stays_text(tmp_path: Path) -> None:
         (["--html", "/nowhere/x.html"], "/nowhere/x.html: No such file or directory"),
     ],
 )
-def test_bad_input_is_reported_in_a_sentence(node: Path, words: list[str], said: str) -> None:
+def test_bad_input_gives_a_clear_error(node: Path, words: list[str], said: str) -> None:
     status, out, err = run(node, *words)
     assert (status, out) == (1, "")
     assert said in err
 
 
-def test_node_without_an_event_log_says_so(tmp_path: Path) -> None:
+def test_node_without_an_event_log_reports_it(tmp_path: Path) -> None:
     status, out, _ = run(tmp_path)
     assert status == 0
     assert "is empty" in out

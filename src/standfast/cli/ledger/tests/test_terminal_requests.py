@@ -36,7 +36,7 @@ def test_question_about_the_present_node_has_the_usual_answer(tmp_path):
 @pytest.mark.parametrize(
     ("old", "new", "is_down"), [(WEB, COPY, True), (COPY, WEB, True), (WEB, "service:other", False)]
 )
-def test_conversion_is_an_interruption_but_a_deletion_is_none(tmp_path, old, new, is_down):
+def test_conversion_is_an_interruption_but_a_deletion_is_not(tmp_path, old, new, is_down):
     lines = told(
         started(0, old, "vapp1"),
         *CHANGE,

@@ -245,7 +245,7 @@ def test_question_without_an_answer_is_reported(
     assert said in err
 
 
-def test_all_services_are_told_of_in_a_sentence_each(here: QueryContext) -> None:
+def test_each_service_is_explained_in_one_sentence(here: QueryContext) -> None:
     status, out, err = asked(here, "--at", "03:12:05")
     assert (status, len(out.splitlines()), err) == (0, 1, "")
     assert out.startswith(
@@ -263,7 +263,7 @@ def test_all_services_are_told_of_in_a_sentence_each(here: QueryContext) -> None
     assert "this node's event log begins at" in asked(here, "--at", "0:30")[2]
 
 
-def test_who_has_frozen_a_service_is_reported(here: QueryContext) -> None:
+def test_operator_who_froze_a_service_is_named(here: QueryContext) -> None:
     asks = {"request": "r9", "operator": "bert from 10.0.0.2: clusvcadm -Z VirtualHTTP"}
     lines = (
         happened("04:00:00", "operator.asked", HTTP, "freeze service:VirtualHTTP", **asks),

@@ -73,7 +73,7 @@ def test_without_a_daemon_the_last_fencing_is_what_the_event_log_knows(here: Que
         ((), 1, "usage: "),
     ],
 )
-def test_question_without_a_fencing_is_answered_in_a_sentence(
+def test_question_without_a_fencing_gives_a_clear_error(
     here: QueryContext, argv: tuple[str, ...], status: int, said: str
 ) -> None:
     found, out, err = asked(here, *argv)

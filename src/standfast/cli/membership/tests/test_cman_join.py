@@ -50,7 +50,7 @@ def test_join_says_why_the_node_does_not_start(conf: Path) -> None:
     assert world.said == ("", "cman_tool: cannot join: /etc/cluster/authkey: No such file or directory\n")
 
 
-def test_join_waits_for_quorum_where_it_is_told_to(conf: Path) -> None:
+def test_join_waits_for_quorum_on_request(conf: Path) -> None:
     world = World(in_turn(GONE, BLOCKED, BLOCKED, STATUS), str(conf))
     assert world.run("-q", "join") == 0
     assert world.now_s == 102.0

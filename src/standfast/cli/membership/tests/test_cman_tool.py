@@ -266,7 +266,7 @@ def test_version_of_the_program_is_printed() -> None:
     assert world.calls == []
 
 
-def test_answer_of_another_release_is_a_sentence() -> None:
+def test_answer_of_another_release_gives_a_clear_error() -> None:
     world = World(always(Acknowledged()))
     assert world.run("status") == 1
     assert "the daemon may be running a different release" in world.said[1]

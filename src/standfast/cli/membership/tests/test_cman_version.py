@@ -82,7 +82,7 @@ def test_version_does_not_propose_a_file_that_is_not_valid(conf: Path, check: li
     assert world.said[1].endswith("cman_tool: Not reloading, configuration is not valid\n")
 
 
-def test_version_without_a_file_says_so(tmp_path: Path) -> None:
+def test_version_without_a_file_reports_it(tmp_path: Path) -> None:
     world = World(always(STATUS), str(tmp_path / "cluster.conf"))
     assert world.run("version", "-r0") == 1
     assert world.said[1].startswith(f"{tmp_path}/cluster.conf: No such file or directory\n")

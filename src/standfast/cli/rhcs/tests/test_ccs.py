@@ -145,7 +145,7 @@ def test_help_names_every_verb(prefix: Path) -> None:
     assert (status, "--addfenceinst DEVICE NODE METHOD" in said, "--lsnodes" in said) == (0, True, True)
 
 
-def test_what_runs_is_shown_and_a_file_that_was_edited_since_is_not_written_over(prefix: Path) -> None:
+def test_active_version_is_shown_and_an_edited_file_is_not_overwritten(prefix: Path) -> None:
     conf = prefix / "etc/cluster/cluster.conf"
     kept = Path(paths_under(str(prefix)).versions) / f"4{VERSION_SUFFIX}"
     kept.parent.mkdir(parents=True)

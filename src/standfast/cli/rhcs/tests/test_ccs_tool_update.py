@@ -118,7 +118,7 @@ def test_file_is_proposed_once_and_its_answer_is_reported(prefix: Path) -> None:
     assert daemon.calls == [GetStatus(), UpdateConfig(text)]
 
 
-def test_what_the_daemon_refuses_is_reported_as_ever(prefix: Path) -> None:
+def test_daemon_refusal_is_reported_in_the_released_format(prefix: Path) -> None:
     daemon = Daemon(UpdateRejected(reason="lost-race", current=5, proposed=6, winning=6))
     done = update(prefix, written(prefix), daemon)
     assert done.returncode == 1

@@ -332,7 +332,7 @@ def test_each_fact_of_a_node_that_is_silent_has_its_age() -> None:
     assert aged == ['name="vapp1"', 'name="service:VirtualHTTP"']
 
 
-def test_what_a_silent_daemon_knew_last_has_its_age_as_xml() -> None:
+def test_last_status_of_a_silent_daemon_has_its_age_in_xml() -> None:
     def ask(_local: bool) -> bytes:
         raise UnreachableError("no answer", code="daemon-timeout")
 

@@ -315,7 +315,7 @@ def test_reason_of_a_success_is_not_shown() -> None:
     )
 
 
-def test_what_is_waited_for_is_reported() -> None:
+def test_reason_for_a_wait_is_reported() -> None:
     run = Run("-e", "web", says=("waiting for the fencing of vapp2",))
     assert run.err == "\nclusvcadm: waiting for the fencing of vapp2\n"
 

@@ -84,7 +84,7 @@ def test_one_node_has_a_line_for_each_service() -> None:
     ]
 
 
-def test_wrong_words_and_a_daemon_that_is_down_are_reported_in_a_sentence() -> None:
+def test_bad_arguments_and_a_stopped_daemon_give_clear_errors() -> None:
     assert run(DEVICE, "vapp1", "vapp2")[0] == 1  # type: ignore[arg-type]
     assert "standfast forecast: no daemon" in run(UnreachableError("no daemon", code="daemon-down"))[2]
     assert run(Failure(code="not-quorate", text="no quorum"))[2] == "standfast forecast: no quorum\n"

@@ -67,7 +67,7 @@ def test_every_password_of_this_machine_is_known(prefix: Path) -> None:
     assert remark.startswith("/nowhere/tell returned no password")
 
 
-def test_who_says_no_gets_no_file(prefix: Path) -> None:
+def test_declined_confirmation_writes_no_file(prefix: Path) -> None:
     status, out, err = run(prefix, str(prefix / "a.tar.gz"), answer=False)
     assert (status, err) == (1, "standfast report --bundle: nothing was written\n")
     assert "Passwords are redacted." in out

@@ -88,5 +88,5 @@ def test_node_whose_daemon_stayed_away_was_heard_until_it_went() -> None:
         (NodeVacated(), "it was no longer running any service"),
     ],
 )
-def test_last_word_is_a_sentence(fact: Fact, words: str) -> None:
+def test_last_report_has_a_description(fact: Fact, words: str) -> None:
     assert str(describe_last_report(fact)) == words

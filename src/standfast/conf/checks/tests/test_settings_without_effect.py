@@ -79,7 +79,7 @@ def test_typo_or_obsolete_name_gets_a_suggestion(text: str, expected: str) -> No
     assert expected in second_line(text)
 
 
-def test_nearest_name_ignores_case_and_is_none_for_a_stranger() -> None:
+def test_nearest_name_ignores_case_and_unrelated_names() -> None:
     assert (
         find_closest_name("Node_ID", ["nodeid", "votes"]),
         find_closest_name("colour", ["nodeid", "votes"]),

@@ -235,7 +235,7 @@ def test_hardest_change_comes_first() -> None:
     ]
 
 
-def test_what_cannot_be_taken_while_corosync_runs_is_refused_and_the_rest_is_announced() -> None:
+def test_change_that_corosync_cannot_reload_is_refused_and_others_are_announced() -> None:
     new = replace(totem(link_mode=LinkMode.ACTIVE, cipher="aes128"), token_ms=8000)
     assert list_reload_obstacles(TRIO, new) == (
         f"encryption aes256 with sha256 becomes aes128 with sha256: {STOP}",

@@ -329,7 +329,7 @@ GENERATED = (
         ),
     ],
 )
-def test_what_corosync_does_not_do_is_reported_with_its_line(text: str, expected: str) -> None:
+def test_unsupported_corosync_setting_is_reported_with_its_line(text: str, expected: str) -> None:
     assert expected in lines(text)
     assert (load("f", text.encode()).cluster is None) == (": error: " in expected)
 
@@ -349,7 +349,7 @@ def test_what_corosync_does_not_do_is_reported_with_its_line(text: str, expected
         cluster(TWO, nodes=linked('<altname name="a2" port="6000"/>', '<altname name="b2"/>')),
     ],
 )
-def test_what_corosync_does_is_without_findings(text: str) -> None:
+def test_supported_corosync_settings_have_no_findings(text: str) -> None:
     assert lines(text) == []
 
 

@@ -30,7 +30,7 @@ def test_address_of_two_services_is_one_however_it_is_spelled(one: str, other: s
     assert f'ip "{other}" defined twice (first at line 2)' in loaded.lines[0]
 
 
-def test_address_that_a_node_is_named_by_is_none_of_a_service() -> None:
+def test_node_name_cannot_be_a_service_address() -> None:
     (line,) = load("f", text(service("10.1.4.201/24"), name="10.1.4.201")).lines
     assert "error: ip 10.1.4.201 is the address of node 10.1.4.201" in line
 
@@ -44,7 +44,7 @@ def test_address_that_this_machine_finds_for_a_node_is_warned_of() -> None:
 @pytest.mark.parametrize(
     "rm", [service("10.1.4.201/24"), '<resources><ip address="10.1.4.201"/></resources><service name="s"/>']
 )
-def test_address_that_a_node_is_looked_up_by_is_none_of_a_service(rm: str) -> None:
+def test_resolved_node_address_cannot_be_a_service_address(rm: str) -> None:
     cluster = load("f", text(rm)).cluster
     assert cluster is not None
     assert check_addresses(cluster, {NodeId(1): ("10.1.4.202",)}) == ()

@@ -94,9 +94,7 @@ def test_moved_resource_is_moved_in_the_new_version_too() -> None:
         ),
     ],
 )
-def test_what_both_have_changed_is_reported_and_the_own_change_counts(
-    mine: str, theirs: str, told: str
-) -> None:
+def test_conflicting_change_is_reported_and_the_own_one_wins(mine: str, theirs: str, told: str) -> None:
     merged = merge(read(), read(mine), read(theirs))
     assert len(merged.conflicts) == 1
     assert told in merged.conflicts[0]

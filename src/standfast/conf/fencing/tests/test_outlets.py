@@ -80,7 +80,7 @@ def test_device_is_not_asked_for_what_others_do_not_need() -> None:
     assert findings('name="d" port="1"', 'name="d" port="2"', d=PDU, machine=MACHINE) == []
 
 
-def test_what_an_agent_fails_without_is_reported_once() -> None:
+def test_missing_required_agent_option_is_reported_once() -> None:
     (line,) = findings('name="d"', 'name="d"', d='agent="fence_apc"', machine=MACHINE)
     assert line.startswith("f:2:")
     assert "fence_apc fails without ipaddr, login, passwd, port" in line
@@ -102,7 +102,7 @@ def test_obsolete_agent_is_reported_with_its_successor(agent: str, words: str) -
 
 
 @pytest.mark.parametrize("agent", ["sort", "/usr/bin/sort", "ipmilan", "fence_tool"])
-def test_program_that_is_no_fence_agent_is_told(agent: str) -> None:
+def test_program_that_is_not_a_fence_agent_is_reported(agent: str) -> None:
     (line,) = findings('name="d"', d=f'agent="{agent}"', machine=MACHINE)
     assert f"{agent} is not run, because fence agent names must begin with fence_" in line
 
@@ -156,7 +156,7 @@ def test_action_that_would_give_access_back_in_a_fencing_is_reported(action: str
     assert findings(steps[0].replace(action, "off"), steps[1], inside=back, d=switch) == []
 
 
-def test_what_an_agent_does_is_known_from_its_own_words() -> None:
+def test_agent_effect_is_read_from_its_metadata() -> None:
     step = 'name="d" port="1" action="reboot"'
     said = "\n".join(
         findings(step, d='agent="fence_own"', machine=MachineFacts(unfenced={"fence_own": True}))

@@ -120,7 +120,7 @@ def test_domain_is_renamed_for_its_services_whatever_their_spelling() -> None:
         (WEB, "service mail"),
     ],
 )
-def test_what_is_used_is_not_removed_and_its_users_are_named(place: str, user: str) -> None:
+def test_element_in_use_is_not_removed_and_its_users_are_named(place: str, user: str) -> None:
     with pytest.raises(EditConflictError) as caught:
         remove_element(read(), place)
     assert f"is still used by {user};" in str(caught.value)

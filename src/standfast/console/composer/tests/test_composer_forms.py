@@ -137,7 +137,7 @@ def test_new_shared_resource_comes_to_the_others() -> None:
     )
 
 
-def test_what_is_wrong_is_said_of_each_field_and_what_was_typed_stays() -> None:
+def test_each_invalid_field_is_marked_and_keeps_its_input() -> None:
     asked = form(FormTarget(kind="service"))
     typed = FormSubmission(values={"name": " ", "recovery": "pray", "priority": "first", "domain": "\x01"})
     wrong = list(validate_submission(asked, typed))

@@ -57,7 +57,7 @@ def test_page_reports_what_the_node_has_said(visitor: Visitor, path: str, texts:
     "path",
     ["/services/service:web/why", "/nodes/vapp2/forecast", "/nodes/vapp2/doctor", "/story", "/configuration"],
 )
-def test_page_of_a_silent_node_says_so_and_stays(visitor: Visitor, path: str) -> None:
+def test_page_of_a_silent_node_reports_it_and_stays(visitor: Visitor, path: str) -> None:
     visitor.commands.silent = True
     assert "timed out; check that the node is up" in shown(visitor.get(ONE + path))
 

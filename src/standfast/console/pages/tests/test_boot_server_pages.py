@@ -45,7 +45,7 @@ def test_silent_boot_server_is_shown_as_it_was(tmp_path: Path) -> None:
     assert "vapp6" in page
 
 
-def test_who_only_sees_clusters_sees_no_boot_server(tmp_path: Path) -> None:
+def test_cluster_viewer_sees_no_boot_server(tmp_path: Path) -> None:
     grants = Grants(clusters={"votus": frozenset({Right.VIEW})})
     visitor = visitor_who_sees(tmp_path, SERVER, grants)
     assert "boot1" not in visitor.get("/")[1]

@@ -43,7 +43,7 @@ def test_first_page_reports_what_is_wrong_in_all_clusters_worst_first(visitor: V
     assert [text.split()[0] for text in texts(page, "tile")] == ["billing", "harbour", "votus"]
 
 
-def test_who_may_only_look_is_offered_nothing_else(tmp_path: Path) -> None:
+def test_viewer_is_offered_no_actions(tmp_path: Path) -> None:
     rights = {"votus": frozenset({Right.VIEW})}
     visitor = Visitor(tmp_path, ALL, NOW_MS, Grants(clusters=rights))
     assert "/do/" not in visitor.get("/clusters/votus")[1].replace("/do/check", "")
@@ -66,7 +66,7 @@ def test_no_page_has_scripts_or_styles_of_its_own(visitor: Visitor) -> None:
         assert not re.findall(r"(?:href|src)=.(?:https?:)?//", visitor.get(path)[1])
 
 
-def test_drawing_shows_who_hears_whom(visitor: Visitor) -> None:
+def test_diagram_shows_connectivity(visitor: Visitor) -> None:
     page = look(visitor, "/clusters/votus")
     islands = texts(page, "partition")[:2]
     assert ["vapp1" in one and "vapp2" in one for one in islands] == [True, False]
@@ -88,7 +88,7 @@ def test_overview_of_a_healthy_cluster_has_only_figures_cards_and_two_menus(visi
     assert page.xpath("//main//table") == texts(page, "label") == texts(page, "problem") == []
 
 
-def test_who_comes_later_reads_which_node_was_fenced_lately(tmp_path: Path) -> None:
+def test_recent_fencing_is_shown_to_a_later_visitor(tmp_path: Path) -> None:
     ended_s = NOW_MS // 1000 - 3600
     fenced = FenceRecord(
         victim="vapp2", nodeid=NodeId(2), how="agent", reason="its machine does not answer", view_id=4,
@@ -135,7 +135,7 @@ def test_cluster_of_which_nobody_tells_any_more_is_shown_as_it_was(tmp_path: Pat
 @pytest.mark.parametrize(
     "path", ["/clusters/nix", "/clusters/votus/nodes/nix", "/clusters/votus/services/nix"]
 )
-def test_what_is_not_there_is_reported(visitor: Visitor, path: str) -> None:
+def test_missing_object_is_reported(visitor: Visitor, path: str) -> None:
     status, text = visitor.get(path)
     assert status == 404
     assert "does not exist" in text
@@ -163,7 +163,7 @@ def test_every_state_has_a_word_and_a_symbol(visitor: Visitor) -> None:
         ("https://console//elsewhere", []),
     ],
 )
-def test_what_is_refused_leads_back_to_its_form(visitor: Visitor, came_from: str, back: list[str]) -> None:
+def test_refused_input_returns_to_its_form(visitor: Visitor, came_from: str, back: list[str]) -> None:
     visitor.came_from = came_from
     status, text = visitor.send("/users", name="eva", password="short")
     assert status == 400

@@ -36,7 +36,7 @@ def test_nodes_with_which_it_cannot_be_done_are_left_out_and_named() -> None:
     assert found.notes[-1] == "Skipped because the action is not available: vapp3."
 
 
-def test_last_nodes_that_take_services_are_told_so() -> None:
+def test_stop_of_the_last_eligible_nodes_has_a_warning() -> None:
     names = {node.name for node in WELL.nodes}
     found = plan_bulk_node_action(WELL, "shutdown", names)
     assert found is not None
@@ -44,7 +44,7 @@ def test_last_nodes_that_take_services_are_told_so() -> None:
 
 
 @pytest.mark.parametrize("key", ["startup", "fence", "nonsense"])
-def test_what_no_node_can_do_together_is_nothing(key: str) -> None:
+def test_unavailable_bulk_action_has_no_plan(key: str) -> None:
     assert plan_bulk_node_action(WELL, key, {node.name for node in WELL.nodes}) is None
 
 

@@ -18,7 +18,7 @@ def times(schedule: tuple[Scheduled, ...]) -> set[int]:
 
 
 @given(st.integers(1, 40), st.sets(st.integers(0, 39), max_size=4))
-def test_what_is_left_is_what_shows_it_and_nothing_more(length: int, needed: set[int]) -> None:
+def test_shrinking_keeps_only_the_faults_that_reproduce_the_failure(length: int, needed: set[int]) -> None:
     needed = {n for n in needed if n < length}
     found = minimize_schedule(faults(range(length)), lambda schedule: needed <= times(schedule))
     assert times(found) == needed

@@ -49,7 +49,7 @@ def test_all_give_their_sign_of_life_with_the_first_one_and_then_rest() -> None:
 
 
 @pytest.mark.parametrize("turns_before", range(1, 2 * REST_TURNS + 1))
-def test_who_hangs_is_missed_after_as_many_turns_as_if_nobody_rested(turns_before: int) -> None:
+def test_heartbeat_pauses_do_not_delay_the_detection_of_a_hang(turns_before: int) -> None:
     wire = Wire()
     heard_ago = 0
     for _ in range(turns_before + REST_TURNS):

@@ -75,7 +75,7 @@ def test_a_daemon_that_hangs_is_left_out_and_learns_it_before_anything_else(seed
     assert broken_promises(m.witness for m in group.everyone) == []
 
 
-def test_what_comes_after_the_group_has_changed_is_not_of_the_old_view_and_is_resent() -> None:
+def test_message_after_a_group_change_is_resent_in_the_new_view() -> None:
     group, (one, two) = together(1, ONE, TWO)
     one.send(b"on its way")
     (part,) = one.unordered
@@ -102,7 +102,7 @@ def test_a_daemon_that_is_expelled_hears_nothing_more_of_the_view_and_neither_do
     assert heard(one) == heard(two) == heard(three) == []
 
 
-def test_what_was_said_of_an_earlier_moment_counts_for_nobody() -> None:
+def test_frame_of_an_earlier_epoch_is_ignored() -> None:
     group, members = together(1, ONE, TWO)
     one, two = members
     said: list[Frame] = [Expel(one.formation.moment, TWO)]
@@ -161,7 +161,7 @@ def test_a_daemon_that_hangs_while_a_ring_forms_is_not_waited_for_for_ever_and_i
     assert last_view(one).hosts == (1, 2)
 
 
-def test_what_a_daemon_says_in_a_view_that_the_others_have_left_is_resent_when_it_is_back() -> None:
+def test_message_from_an_abandoned_view_is_resent_after_the_rejoin() -> None:
     group, (one, two, three) = together(1, ONE, TWO, THREE)
     three.is_frozen = True
     for _ in range(TURNS_MISSED_MAX + 1):
@@ -192,7 +192,7 @@ def test_all_wait_for_a_member_that_is_full_until_it_is_not_or_the_view_is_over(
     )  # its word that it has room again may have been lost with the ring
 
 
-def test_a_daemon_of_another_version_is_told_of_once_and_not_waited_for() -> None:
+def test_daemon_of_another_version_is_reported_once_and_not_awaited() -> None:
     group, (one, two) = together(1, ONE, TWO)
     stranger = GroupMember(THREE, 7)
     for member in (one, two):
@@ -219,7 +219,7 @@ def test_a_newcomer_goes_when_all_others_speak_another_version_and_not_before() 
     assert group.members == []
 
 
-def test_who_was_there_before_a_daemon_of_another_version_stays() -> None:
+def test_members_stay_when_a_daemon_of_another_version_arrives() -> None:
     group = ProcessGroup(Random(1), 2)
     one = group.start(ONE)
     stranger = GroupMember(TWO, 7)

@@ -37,7 +37,7 @@ def test_messages_come_whole_and_in_order_through_the_window(sizes: list[int]) -
 
 
 @given(sizes, st.integers(0, 40))
-def test_what_a_new_view_interrupts_is_resent_from_its_first_part(sizes: list[int], back: int) -> None:
+def test_message_interrupted_by_a_view_is_resent_from_its_first_part(sizes: list[int], back: int) -> None:
     outbox = Outbox()
     for size in sizes:
         outbox.put(bytes(size))

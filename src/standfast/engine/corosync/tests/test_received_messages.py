@@ -26,7 +26,7 @@ def test_parts_become_a_message_although_others_speak_between_them() -> None:
     )
 
 
-def test_what_follows_a_hole_in_a_senders_parts_is_not_taken() -> None:
+def test_parts_after_a_gap_are_discarded() -> None:
     account = MessageReassembler()
     account.add_fragment(ONE, MessageFragment(7, 1, 0, 3, b"a"))
     assert account.add_fragment(ONE, MessageFragment(7, 1, 2, 3, b"c")) == (False, None)

@@ -64,7 +64,7 @@ def test_a_process_whose_machine_is_gone_too_went_with_it_unless_it_said_goodbye
     assert view.left == (Departure(TWO, DepartureReason.NODE_DOWN), Departure(THREE, DepartureReason.LEAVE))
 
 
-def test_who_was_given_something_else_at_the_end_of_a_view_was_away_although_nobody_said_so() -> None:
+def test_member_with_different_final_deliveries_counts_as_absent() -> None:
     heres = {ONE: here(), TWO: here(), THREE: here(tally=b"other")}
     between, view = views(ONE, old(ONE, TWO, THREE), heres)
     assert (between.members, between.hosts, between.joined) == ((ONE, TWO), (ONE, TWO), ())
@@ -74,13 +74,13 @@ def test_who_was_given_something_else_at_the_end_of_a_view_was_away_although_nob
     assert (alone.members, [d.nodeid for d in alone.left], view.joined) == ((THREE,), [ONE, TWO], (ONE, TWO))
 
 
-def test_who_had_a_view_of_its_own_was_away_whatever_its_tally() -> None:
+def test_member_with_its_own_view_counts_as_absent_whatever_its_tally() -> None:
     heres = {ONE: here(), TWO: here(), THREE: here(OLD + (1 << 20))}
     between, view = views(TWO, old(ONE, TWO, THREE), heres)
     assert (between.members, view.joined) == ((ONE, TWO), (THREE,))
 
 
-def test_who_was_left_behind_alone_sees_all_others_come() -> None:
+def test_isolated_member_sees_all_others_join() -> None:
     heres = {ONE: here(), TWO: here(OLD + (1 << 20)), THREE: here(OLD + (1 << 20))}
     (view,) = views(ONE, old(ONE, TWO, FOUR), heres)
     assert (view.joined, view.left) == ((TWO, THREE), (Departure(FOUR, DepartureReason.NODE_DOWN),))

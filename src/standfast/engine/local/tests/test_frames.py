@@ -39,7 +39,7 @@ NO_TEXT = b"\x83\xa4type\xa6Attach\xa6nodeid\x01\xa4name\xa2\xff\xfe"
     ],
     ids=["endless", "no record", "words", "nested", "latin"],
 )
-def test_what_is_no_frame_is_an_error(garbage: bytes) -> None:
+def test_invalid_frame_is_an_error(garbage: bytes) -> None:
     with pytest.raises(frames.FrameError):
         frames.Reader(frames.to_sequencer).feed(garbage)
 
@@ -55,7 +55,7 @@ def test_what_is_no_frame_is_an_error(garbage: bytes) -> None:
     ],
     ids=["nothing", "nested", "latin", "no part", "endless"],
 )
-def test_what_is_no_frame_of_the_group_is_an_error(garbage: bytes) -> None:
+def test_invalid_group_frame_is_an_error(garbage: bytes) -> None:
     with pytest.raises(UnreadableError):
         group_frames.decode(bytes([group_frames.VERSION]) + garbage)
 

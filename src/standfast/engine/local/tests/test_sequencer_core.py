@@ -71,14 +71,14 @@ def pair() -> tuple[SequencerCore, Client, Client]:
     return exchange, daemon(exchange, ONE), daemon(exchange, TWO)
 
 
-def test_whoever_answers_stays() -> None:
+def test_responding_member_stays() -> None:
     exchange, one, two = pair()
     let_pass(exchange, [one, two], from_ms=0, to_ms=60_000)
     assert last_members(one) == (1, 2)
     assert len(one.told(View)) == 2
 
 
-def test_whoever_is_silent_for_the_token_time_is_given_up_and_comes_back_with_an_answer() -> None:
+def test_silent_member_is_expelled_after_the_token_timeout_and_rejoins_when_it_answers() -> None:
     exchange, one, two = pair()
     two.is_awake = False
     let_pass(exchange, [one, two], from_ms=0, to_ms=TOKEN_MS)
@@ -106,7 +106,7 @@ def test_a_node_that_is_given_up_gets_no_messages_and_its_own_wait() -> None:
     assert two.told(Message) == one.told(Message)[1:] == [Message(TWO, b"patience")]
 
 
-def test_when_the_sequencer_itself_stood_still_nobody_is_given_up() -> None:
+def test_stall_of_the_sequencer_expels_nobody() -> None:
     exchange, one, two = pair()
     let_pass(exchange, [one, two], from_ms=0, to_ms=1000)
     exchange.tick(1000)
@@ -127,7 +127,7 @@ def test_an_answer_to_an_older_ping_counts_for_nothing() -> None:
     assert last_members(one) == (1,)
 
 
-def test_who_leaves_while_it_is_given_up_is_let_go() -> None:
+def test_expelled_member_can_leave() -> None:
     exchange, one, two = pair()
     two.is_awake = False
     let_pass(exchange, [one, two], from_ms=0, to_ms=2 * TOKEN_MS)
@@ -137,7 +137,7 @@ def test_who_leaves_while_it_is_given_up_is_let_go() -> None:
     assert two.outlet.is_closed
 
 
-def test_what_crosses_with_the_end_of_a_membership_is_ignored() -> None:
+def test_frame_in_flight_at_the_end_of_a_membership_is_ignored() -> None:
     _, one, two = pair()
     two.send(frames.LeaveRequest())
     two.send(frames.Send(b"too late"))

@@ -28,7 +28,7 @@ def parent_of(pid: int) -> int:
     return stat.parent
 
 
-def test_agent_that_takes_long_is_told_while_it_runs(tmp_path: Path) -> None:
+def test_agent_that_takes_long_is_reported_while_it_runs(tmp_path: Path) -> None:
     async def work(node: Node) -> None:
         node.script('[ "$1" = start ] && while [ ! -e enough ]; do sleep 0.01; done; exit 0')
         start = node.tasks.create_task(node.walk(begin_start_walk(node.tree("web"))))

@@ -90,7 +90,7 @@ def test_worker_that_has_overwritten_its_environment_is_killed_with_its_server(
     assert [Path(f"/proc/{worker}/exe").exists() for worker in workers] == [False, True]
 
 
-def test_who_asks_is_not_killed_although_a_service_has_let_him_in(tmp_path: Path) -> None:
+def test_caller_is_not_killed_although_it_logged_in_through_a_service(tmp_path: Path) -> None:
     place = build_node_paths(str(tmp_path))
     create_node_directories(place)
     TreeStore(place.running_trees, BootId("b")).save_tree(

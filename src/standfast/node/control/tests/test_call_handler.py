@@ -127,7 +127,7 @@ def desk_of(node: Participant, around: Around, folder: Path) -> CallHandler:
     )
 
 
-def test_daemon_that_ends_says_so_to_those_who_wait_and_to_those_who_come(tmp_path: Path) -> None:
+def test_daemon_that_ends_reports_it_to_those_who_wait_and_to_those_who_come(tmp_path: Path) -> None:
     said: list[Answer] = []
     desk = desk_of(starting(), Around(), tmp_path)
     desk.handle_call(LockServices(locked=True), AccessLevel.ALL, hearing(said))
@@ -139,7 +139,7 @@ def test_daemon_that_ends_says_so_to_those_who_wait_and_to_those_who_come(tmp_pa
     assert codes == ["not-synced", "not-synced", "leaving-already", "leaving-already"]
 
 
-def test_node_that_is_no_member_yet_cannot_be_removed_and_says_so(tmp_path: Path) -> None:
+def test_node_that_is_no_member_yet_cannot_be_removed_and_reports_it(tmp_path: Path) -> None:
     around = Around()
     (answer,) = answers(starting(), around, tmp_path, LeaveCluster(remove=True))
     assert isinstance(answer, Failure)

@@ -28,7 +28,7 @@ HERE = OperatorGroups(operators=10, services=20, locks=40)
         (SOMEBODY, {10, 20}, OperatorGroups(None, None), AccessLevel.READ_ONLY),
     ],
 )
-def test_user_may_do_what_his_groups_may(
+def test_user_has_the_permissions_of_its_groups(
     uid: int, gids: set[int], groups: OperatorGroups, rights: AccessLevel
 ) -> None:
     assert get_access_level(PeerCredentials(uid=uid, gids=frozenset(gids)), groups) is rights

@@ -66,7 +66,7 @@ class Life:
         self.take(QuorumReported(1, quorate), until)
 
 
-def test_daemon_that_has_no_engine_yet_says_so() -> None:
+def test_daemon_that_has_no_engine_yet_reports_it() -> None:
     assert format_status_line(Life().node) == "waiting for the cluster engine"
 
 
@@ -77,13 +77,13 @@ def test_daemon_without_quorum_waits_for_it() -> None:
     assert not is_active_member(life.node)
 
 
-def test_daemon_that_waits_for_the_state_says_so() -> None:
+def test_daemon_that_waits_for_the_state_reports_it() -> None:
     life = Life()
     life.enter(quorate=True, until=lambda effect: isinstance(effect, Send))
     assert format_status_line(life.node) == "waiting for the state of the cluster"
 
 
-def test_daemon_that_looks_what_runs_says_so_and_does_not_know_yet() -> None:
+def test_probing_daemon_reports_that_its_services_are_unknown() -> None:
     life = Life()
     life.enter(quorate=True, until=lambda effect: isinstance(effect, TakeInventory))
     assert format_status_line(life.node) == "probing local services"

@@ -62,7 +62,7 @@ def test_answer_waits_for_the_next_change_and_for_nothing_else(monkeypatch) -> N
     asyncio.run(story())
 
 
-def test_what_makes_no_event_is_noticed_too() -> None:
+def test_change_without_an_event_is_noticed() -> None:
     async def story() -> None:
         world = World()
         world.ask("", 20)
@@ -73,7 +73,7 @@ def test_what_makes_no_event_is_noticed_too() -> None:
     asyncio.run(story())
 
 
-def test_who_has_waited_as_long_as_he_wanted_gets_the_same_again() -> None:
+def test_expired_wait_returns_the_unchanged_status() -> None:
     async def story() -> None:
         world = World()
         world.ask("", 0)

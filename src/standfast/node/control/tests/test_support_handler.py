@@ -75,7 +75,7 @@ def test_pieces_become_parts_and_who_is_away_is_named() -> None:
     )
 
 
-def test_who_tells_more_than_was_asked_for_is_not_kept() -> None:
+def test_oversized_answer_is_not_kept() -> None:
     def answer(desk: SupportHandler, question: SupportRequested) -> None:
         desk.receive_chunk(
             NodeId(2), SupportPage(id=question.id, piece="x" * (WORD_CHARS_MAX + 1), is_last=True)

@@ -32,7 +32,7 @@ WAIT = "import sys; print('ready', flush=True); sys.stdin.read()"
         (["--secret", "geheim", "community=geheim", "name=ipmi"], "--secret **** community=**** name=ipmi"),
     ],
 )
-def test_who_asked_is_reported_with_host_and_command_and_without_secrets(words: list[str], told: str) -> None:
+def test_caller_is_recorded_with_host_and_command_and_without_secrets(words: list[str], told: str) -> None:
     environment = {
         "PATH": os.environ["PATH"],
         "SSH_CONNECTION": "10.1.4.9 50000 10.1.4.1 22",
@@ -78,7 +78,7 @@ def test_program_in_python_is_reported_as_it_was_typed(tmp_path: Path) -> None:
         ("SUDO_USER=bert", "bert as root from 10.0.0.1"),
     ],
 )
-def test_who_logged_in_is_found_where_a_shell_runs_in_a_shell(nearer: str, told: str) -> None:
+def test_login_is_found_through_nested_shells(nearer: str, told: str) -> None:
     asks = "env -i sh -c 'echo \\$\\$; read x'; true"
     inner = f'env -i {nearer} sh -c "{asks}"; true'
     outer = {"PATH": os.environ["PATH"], "SSH_CONNECTION": "10.0.0.1 1 x 22", "SUDO_USER": "anna"}
@@ -86,7 +86,7 @@ def test_who_logged_in_is_found_where_a_shell_runs_in_a_shell(nearer: str, told:
         assert said.startswith(f"{told}: sh -c")
 
 
-def test_what_the_daemon_itself_has_started_was_asked_by_nobody_from_elsewhere() -> None:
+def test_child_of_the_daemon_has_no_remote_origin() -> None:
     code = """
 import subprocess
 from standfast.node.control.peer_credentials import PeerCredentials

@@ -4,11 +4,11 @@ from standfast.node.corosync.knet_links import describe_reachability
 from standfast.wire.health import WarningFields
 
 
-def test_nothing_is_reported_where_all_are_heard() -> None:
+def test_nothing_is_reported_if_all_nodes_are_reachable() -> None:
     assert describe_reachability(["vapp2", "vapp3"], []) is None
 
 
-def test_node_that_hears_nobody_looks_at_its_own_network() -> None:
+def test_isolated_node_checks_its_own_network() -> None:
     assert describe_reachability([], ["vapp2", "vapp3"]) == WarningFields(
         "it reaches no other node (vapp2, vapp3)", "start them, or fix this node's network"
     )

@@ -157,7 +157,7 @@ def _key(tmp_path: Path) -> Path:
     return path
 
 
-def test_node_with_the_key_is_told(tmp_path: Path, key: Path) -> None:
+def test_node_with_the_key_gets_an_answer(tmp_path: Path, key: Path) -> None:
     text = conf(7, 1, 2)
     with a_teller(tmp_path, text) as port:
         assert query_node_lists([("n1", ADDRESS)], port, "c", key).newest == PeerCorosyncConf(
@@ -206,12 +206,12 @@ def test_hung_node_gets_no_extension_if_all_nodes_are_reachable(key: Path) -> No
         )
 
 
-def test_node_with_another_key_is_told_nothing(tmp_path: Path, key: Path) -> None:
+def test_node_with_another_key_gets_no_answer(tmp_path: Path, key: Path) -> None:
     with a_teller(tmp_path, conf(7, 1, 2), key=bytes(256)) as port:
         assert query_node_lists([("n1", ADDRESS)], port, "c", key).newest is None
 
 
-def test_node_of_another_cluster_is_told_nothing(tmp_path: Path, key: Path) -> None:
+def test_node_of_another_cluster_gets_no_answer(tmp_path: Path, key: Path) -> None:
     with a_teller(tmp_path, conf(7, 1, 2)) as port:
         assert query_node_lists([("n1", ADDRESS)], port, "other", key).newest is None
 
@@ -243,7 +243,7 @@ def test_malformed_answer_is_ignored(key: Path) -> None:
         thread.join()
 
 
-def test_who_is_silent_is_waited_for_no_longer_than_the_limit(key: Path) -> None:
+def test_wait_for_a_silent_peer_is_bounded(key: Path) -> None:
     with socket.create_server((ADDRESS, 0)) as server:
         assert (
             query_node_lists([("n1", ADDRESS)], server.getsockname()[1], "c", key, limit_s=0.2).newest is None

@@ -52,7 +52,7 @@ def test_changed_address_of_a_stopped_node_does_not_prevent_a_start() -> None:
     assert choose_startup_conf(THREE, NODES[1], own, told(conf(1, 2, 3), 1))[0] == own
 
 
-def test_what_is_told_are_the_addresses_that_corosync_uses() -> None:
+def test_answer_has_the_addresses_that_corosync_uses() -> None:
     """The file is written anew when a name has another address; a corosync that runs does not take it."""
     said = replace_node_addresses(conf(1, 2, 13), {3: {0: "10.0.0.3"}, 9: {0: "10.0.0.9"}})
     assert parse_node_addresses(said) == parse_node_addresses(conf(1, 2, 3))

@@ -83,7 +83,7 @@ def test_daemon_that_follows_one_that_left_the_node_out_of_order_gets_the_rest_o
     assert not can_pet_watchdog(live(returned, [(1050, STOPPING)]))
 
 
-def test_what_a_predecessor_left_is_over_where_nothing_runs() -> None:
+def test_state_of_the_previous_daemon_is_dropped_if_nothing_runs() -> None:
     returned = create_liveness_state(PATIENCE_MS, 1000, 10, may_run=False)
     assert can_pet_watchdog(live(returned, [(1000, STOPPED), (1050, STOPPING), (1100, STOPPING)]))
 

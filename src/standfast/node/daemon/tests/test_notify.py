@@ -110,7 +110,7 @@ def test_full_queue_of_the_service_manager_delays_a_notice_and_nothing_else(tmp_
         ({"NOTIFY_SOCKET": "/n", "WATCHDOG_USEC": "soon"}, NotifySettings(address="/n")),
     ],
 )
-def test_what_the_service_manager_wants_is_read_from_the_environment(
+def test_systemd_settings_are_read_from_the_environment(
     environ: dict[str, str], wanted: NotifySettings
 ) -> None:
     assert read_notify_settings(environ, 7) == wanted

@@ -11,7 +11,7 @@ from standfast.node.daemon.sender import EngineSender
 ME = NodeId(1)
 
 
-def test_what_no_engine_takes_is_refused_and_the_rest_is_sent() -> None:
+def test_oversized_message_is_refused_and_others_are_sent() -> None:
     async def sent() -> list[int]:
         engine = SoloEngine(ME, "one", VoteTable(votes=((ME, 1),), expected_votes=1), view_id=1)
         sender = EngineSender(engine)

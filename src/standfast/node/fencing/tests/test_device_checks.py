@@ -127,7 +127,7 @@ def test_person_who_is_to_fence_is_no_device_that_fails(tmp_path: Path) -> None:
     assert list_warnings(state, (report,)) == ()
 
 
-def test_check_gives_way_to_a_fencing_at_its_device_and_continues_afterwards(tmp_path: Path) -> None:
+def test_check_yields_to_a_fencing_at_its_device_and_continues_afterwards(tmp_path: Path) -> None:
     plugs = Plugs(tmp_path, "2", "3")
     plugs.has_fault("silent")
     state = state_with(tmp_path, MemberStatus.AWAY)

@@ -88,7 +88,7 @@ def test_newest_usable_version_is_named_with_the_command_that_brings_it_back(tmp
     assert cure.endswith(f"restore it with: cp {tmp_path}/versions/9.conf {path}")
 
 
-def test_without_a_kept_version_there_is_no_way_back(tmp_path: Path) -> None:
+def test_rollback_needs_a_stored_version(tmp_path: Path) -> None:
     archive_version(tmp_path / "empty", 1, "")
     for versions in (tmp_path / "empty", tmp_path / "none"):
         assert append_restore_hint(["it is empty"], tmp_path / "cluster.conf", versions) == ("it is empty",)

@@ -27,7 +27,7 @@ def test_lines_of_a_time_are_read_in_order_whenever_they_were_written(tmp_path: 
     assert again.read(NOON, 2 * NOON) == [late]
 
 
-def test_line_that_a_node_heard_late_has_the_time_of_who_heard_it_first(tmp_path: Path) -> None:
+def test_late_line_has_the_time_of_its_first_receiver(tmp_path: Path) -> None:
     ledger = EventLogFiles(tmp_path)
     ledger.add([line(1, NOON + 4000), line(2, NOON + 1000)])
     ledger.add([line(1, NOON), line(2, NOON + 1500)])
@@ -57,7 +57,7 @@ def test_newest_lines_come_page_by_page(tmp_path: Path) -> None:
     assert ledger.read_newest(0, page[0].at_ms - 1, 3 * size) == (written[:2], False)
 
 
-def test_last_that_all_know_is_told_from_what_this_node_alone_saw(tmp_path: Path) -> None:
+def test_last_cluster_event_is_distinguished_from_local_events(tmp_path: Path) -> None:
     ledger = EventLogFiles(tmp_path)
     assert ledger.find_last_cluster_event_ms() == 0
     ledger.add([line(1, NOON), line(2, NOON + DAY_MS, told_by="vapp1")])
@@ -77,9 +77,7 @@ def test_oldest_files_go_when_there_are_too_many(tmp_path: Path, monkeypatch: py
     assert len(kept) > 10
 
 
-def test_where_each_service_was_outlasts_the_files_that_go(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_service_locations_outlast_expired_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "PART_BYTES_MAX", 500)
     monkeypatch.setattr(module, "LEDGER_BYTES_MAX", 3000)
     calm = LedgerLine(
@@ -111,7 +109,7 @@ def test_folder_that_was_removed_is_made_anew(tmp_path: Path) -> None:
     assert [found.id for found in ledger.read(0, 2 * NOON)] == ["1.1.2.0"]
 
 
-def test_full_disk_is_told_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_full_disk_is_reported_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     (tmp_path / "ledger").write_text("no folder")
     ledger = EventLogFiles(tmp_path / "ledger")
     ledger.add([line(1, NOON)])

@@ -99,7 +99,7 @@ def test_nothing_is_written_of_steps_without_effect(tmp_path: Path, reel: Reel) 
     assert not (tmp_path / "record").exists()
 
 
-def test_what_a_slow_disk_keeps_waiting_is_bounded_and_what_follows_can_be_played(
+def test_queue_for_a_slow_disk_is_bounded_and_later_lines_replay(
     tmp_path: Path, reel: Reel, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(writing, "WAITING_MAX", 4)
@@ -194,7 +194,7 @@ def test_files_that_were_put_together_or_unpacked_are_read_too(tmp_path: Path, r
         (b"\x1f\x8b\x08garbage", "corrupt after line 0"),
     ],
 )
-def test_what_is_no_record_gets_a_sentence(tmp_path: Path, content: bytes, sentence: str) -> None:
+def test_invalid_recording_gives_a_clear_error(tmp_path: Path, content: bytes, sentence: str) -> None:
     (tmp_path / "file").write_bytes(content)
 
     found, remarks = played(tmp_path / "file")

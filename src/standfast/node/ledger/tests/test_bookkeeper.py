@@ -72,7 +72,7 @@ def events(lines: list[LedgerLine]) -> list[str]:
     return [line.event for line in lines]
 
 
-def test_what_the_log_says_is_written_once_and_what_the_node_alone_saw_is_reported(tmp_path: Path) -> None:
+def test_cluster_events_are_written_once_and_local_events_are_shared(tmp_path: Path) -> None:
     book = Book(tmp_path, machine("begin 1 2", "time 60000", "dies 2"))
     lines = book.write()
 

@@ -119,7 +119,7 @@ def written(folder: Path, node: NodeId) -> int:
     return b"".join(file.read_bytes() for file in (folder / str(node)).glob("*.ledger")).count(b"\n")
 
 
-def test_what_a_node_alone_saw_reaches_the_others_also_when_its_daemon_ended_before(tmp_path: Path) -> None:
+def test_local_events_reach_the_others_after_a_daemon_restart(tmp_path: Path) -> None:
     ring = Ring(tmp_path)
     before = [line("own.1", 2 * MINUTE_MS, told_by="node1"), line("own.2", MINUTE_MS, told_by="node1")]
     ring.ledgers[ONE].add([line("1.1.1.0", 150_000), *before])

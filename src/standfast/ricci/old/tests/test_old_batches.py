@@ -120,7 +120,7 @@ def test_a_report_has_the_bytes_that_clients_know(tmp_path) -> None:
         (module("storage", "report"), "3", ""),
     ],
 )
-def test_what_cannot_be_done_is_reported(tmp_path, call, progress, said) -> None:
+def test_impossible_operation_is_reported(tmp_path, call, progress, said) -> None:
     told = asyncio.run(in_batches(tmp_path, Diary(), lambda batches: carried_out(batches, batch_of(call))))
     assert progresses(told) == [progress]
     assert said in serialize_document(told).decode()
@@ -188,11 +188,11 @@ def test_a_reboot_that_was_in_progress_is_done() -> None:
     assert resumed("reboot", "reboot_now") == ["0", "1"]
 
 
-def test_what_must_not_be_done_twice_has_failed() -> None:
+def test_interrupted_unrepeatable_call_fails() -> None:
     assert resumed("cluster", "start_service") == ["4", "5"]
 
 
-def test_what_has_ended_ricci_twice_is_not_tried_again() -> None:
+def test_batch_that_ended_ricci_twice_is_not_retried() -> None:
     assert resumed("cluster", "start_node") == ["2", "1"]
     assert resumed("cluster", "start_node", times=2) == ["3", "5"]
 

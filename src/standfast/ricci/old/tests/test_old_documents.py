@@ -75,7 +75,7 @@ def test_text_is_kept_where_it_is_alone() -> None:
         (b"<r>" + b"x" * 2000, "longer"),
     ],
 )
-def test_what_can_never_be_a_document_is_refused(sent, because) -> None:
+def test_invalid_xml_is_refused(sent, because) -> None:
     stream = DocumentStream(bytes_max=1000 if because == "longer" else 10**7)
     with pytest.raises(UnreadableError, match=because):
         list(stream.feed(sent))

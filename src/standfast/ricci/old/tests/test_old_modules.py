@@ -115,7 +115,7 @@ def test_a_file_that_cannot_be_used_is_refused(node, conf, because) -> None:
     assert not node.conf.exists()
 
 
-def test_what_was_wrong_before_can_be_repaired_step_by_step(node) -> None:
+def test_existing_errors_can_be_repaired_one_at_a_time(node) -> None:
     node.conf.parent.mkdir(parents=True)
     node.conf.write_text(CONF.format("****"))
     set_conf(node, CONF.format("****").replace('"2"', '"3"'))
@@ -256,7 +256,7 @@ def test_nothing_is_installed_from_afar() -> None:
         (ServiceAction.MIGRATE, "started", ["-M service:web -m b"]),
     ],
 )
-def test_what_is_done_depends_on_the_state(wish, state, commands) -> None:
+def test_commands_depend_on_the_service_state(wish, state, commands) -> None:
     service = ServiceStatus(
         name="service:web", state=state, owner=None, last_owner=None, restarts=0, transition_s=0
     )

@@ -68,7 +68,7 @@ def test_a_stranger_gets_nothing_done(function) -> None:
         ("authenticate", (), {"password": "x"}, Answer(ResultCode.DONE)),
     ],
 )
-def test_who_is_known_gets_it_done(function, children, attributes, effect) -> None:
+def test_authenticated_client_is_served(function, children, attributes, effect) -> None:
     assert asked(KNOWN, function, *children, **attributes) == (effect,)
 
 
@@ -94,7 +94,7 @@ def test_a_client_that_says_goodbye_is_forgotten_first() -> None:
     assert asked(STRANGER, "unauthenticate") == (Answer(ResultCode.DONE),)
 
 
-def test_what_came_of_a_batch_is_reported() -> None:
+def test_batch_result_is_reported() -> None:
     assert step(KNOWN, BatchReported(BATCH))[1] == (Answer(ResultCode.DONE, (BATCH,)),)
     assert step(KNOWN, BatchReported(None))[1] == (Answer(ResultCode.BATCH_UNKNOWN),)
     assert step(KNOWN, EffectFailed())[1] == (Answer(ResultCode.INTERNAL_ERROR),)

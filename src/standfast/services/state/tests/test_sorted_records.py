@@ -21,7 +21,7 @@ names = st.text("abc", max_size=2).map(ServiceName)
 
 
 @given(st.lists(names), st.lists(names))
-def test_what_an_entry_has_changed_is_found(first: list[ServiceName], more: list[ServiceName]) -> None:
+def test_changes_of_an_entry_are_found(first: list[ServiceName], more: list[ServiceName]) -> None:
     before: tuple[ServiceRecord, ...] = ()
     for name in first:
         before = upsert_record(before, ServiceRecord(name=name))

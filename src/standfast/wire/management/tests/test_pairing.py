@@ -22,7 +22,7 @@ def test_code_is_taken_as_people_write_it(typed: str) -> None:
 
 
 @pytest.mark.parametrize("typed", ["", "K7QF", "K7QF-29X1-2", "K7QF-29XU", "K7QF-29Xß"])
-def test_what_can_be_no_code_is_none(typed: str) -> None:
+def test_invalid_code_is_rejected(typed: str) -> None:
     assert normalize_pairing_code(typed) == ""
 
 

@@ -189,7 +189,7 @@ def test_silent_node_leaves_the_form_with_what_the_file_has(visitor: Visitor) ->
     assert "timed out" in words(form)
 
 
-def test_who_may_only_look_changes_nothing(tmp_path: Path) -> None:
+def test_viewer_cannot_change_anything(tmp_path: Path) -> None:
     grants = Grants(clusters={"votus": frozenset({Right.VIEW})})
     visitor = Visitor(tmp_path, ALL, NOW_MS, grants)
     assert visitor.get(f"{HERE}/services")[0] == 403

@@ -75,15 +75,15 @@ def test_stop_long_after_is_right() -> None:
     ],
     ids=lambda step: type(step).__name__,
 )
-def test_where_something_else_happened_nothing_is_judged(step: Step) -> None:
+def test_rule_ignores_a_run_with_another_fault(step: Step) -> None:
     assert judged(step, DOWN, UP, FENCED) is RuleOutcome.HELD
 
 
-def test_what_happens_after_the_restart_ends_the_calm() -> None:
+def test_fault_after_the_restart_ends_the_quiet_period() -> None:
     assert judged(DOWN, UP, LinksChanged(52_500), FENCED) is RuleOutcome.HELD
 
 
-def test_where_a_stop_had_failed_nothing_is_judged() -> None:
+def test_rule_ignores_a_run_with_a_failed_stop() -> None:
     assert (
         judged(ServiceActionEnded(9_000, A, S, start=False, ok=False), DOWN, UP, FENCED) is RuleOutcome.HELD
     )

@@ -122,7 +122,7 @@ def test_one_owner(history: tuple[Step, ...], judgement: RuleOutcome) -> None:
     ("with a service", (*ON, A_HAS_IT, DaemonLeft(30, A)), BROKEN),
     ("after a loss of power", (*ON, A_HAS_IT, PowerOff(20, A), PowerOn(25, A), DaemonLeft(30, A)), HELD),
 ])  # fmt: skip
-def test_who_leaves_has_nothing(history: tuple[Step, ...], judgement: RuleOutcome) -> None:
+def test_leaving_node_holds_nothing(history: tuple[Step, ...], judgement: RuleOutcome) -> None:
     assert check_clean_leave(history).judgement is judgement
 
 
@@ -177,7 +177,7 @@ TAKES_PART = StateAtPosition(5, B, (1, 1, 1), 0)
     ("had not taken part", (*UP, FenceBegan(10, A, B), TAKES_PART, ServiceActionBegan(9_000, B, S, start=True)), HELD),
     ("one half of two", (PAIR, *UP[1:], TAKES_PART, FenceBegan(10, A, B), FenceBegan(9_000, B, A)), HELD),
 ])  # fmt: skip
-def test_who_is_given_up_rests(history: tuple[Step, ...], judgement: RuleOutcome) -> None:
+def test_expelled_node_is_idle(history: tuple[Step, ...], judgement: RuleOutcome) -> None:
     assert check_evicted_node_is_idle(history).judgement is judgement
 
 
@@ -365,7 +365,7 @@ LIE = FalseFenceReport(25, B, A)
     ("it failed", (*BEGUN, FenceEnded(30, B, A, ok=False)), HELD),
     ("never begun", (*UP, FENCED), UNKNOWN),
 ])  # fmt: skip
-def test_who_is_fenced_was_off(history: tuple[Step, ...], judgement: RuleOutcome) -> None:
+def test_fenced_node_was_off(history: tuple[Step, ...], judgement: RuleOutcome) -> None:
     assert check_fenced_node_was_off(history).judgement is judgement
 
 
@@ -376,7 +376,7 @@ def test_false_fencing_by_a_device_that_is_known_to_be_wrong_is_judged() -> None
     assert check_evidence_counts((*BEGUN, LIE, FENCED)).judgement is HELD
 
 
-def test_what_follows_a_devices_lie_is_not_judged() -> None:
+def test_run_is_not_judged_after_a_false_device_result() -> None:
     assert truncate_at_false_fencing((*BEGUN, LIE, FENCED, ELSEWHERE)) == (*BEGUN, LIE)
     assert truncate_at_false_fencing((*BEGUN, FENCED, ELSEWHERE)) == (*BEGUN, FENCED, ELSEWHERE)
     harmless = (*BEGUN, PowerOff(22, A), LIE, FENCED, ELSEWHERE)
@@ -416,7 +416,7 @@ def test_every_rule_is_asked() -> None:
     ] + list(dict.fromkeys(rule.name for rule in INSTANCE_RULES))
 
 
-def test_unknown_is_told_like_broken() -> None:
+def test_unknown_verdict_is_reported_like_a_violation() -> None:
     told = format_verdict(Verdict("S1", RuleOutcome.UNKNOWN, "at 7 ms: nobody knows"))
     assert told == "S1 unknown: at 7 ms: nobody knows"
 
@@ -437,7 +437,7 @@ SOON, TOO_LATE = FIRST_MS + 900, FIRST_MS + OUTAGE_MS + 900
      (*SERVED, ClientReachability(SOON, (A,)), PowerOff(SOON, A), RecoveryPeriodEnded(TOO_LATE)), HELD),
     ("both are off", (*SERVED, PowerOff(SOON, A), PowerOff(SOON + 9, B)), BROKEN),
 ])  # fmt: skip
-def test_who_can_serve_wins(history: tuple[Step, ...], judgement: RuleOutcome) -> None:
+def test_node_that_can_serve_wins(history: tuple[Step, ...], judgement: RuleOutcome) -> None:
     assert check_reachable_node_wins(history).judgement is judgement
 
 
