@@ -108,7 +108,7 @@ def daemons_answer_at_start(path: Path) -> object:
 
 
 def daemons_status(path: Path) -> object:
-    """What clustat and the summary make of it, also as the status of an earlier release."""
+    """What clustat and the summary make of it."""
     out, err = io.StringIO(), io.StringIO()
 
     def ask(_local: bool) -> bytes:

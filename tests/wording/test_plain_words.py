@@ -229,25 +229,9 @@ def test_only_names_are_shortened_and_commands_stay_valid(text, expected):
     assert shorten_names(text) == expected
 
 
-CRASH = "/opt/app is not running; its output is in /var/log/cluster/resources/process:app.log"
-
-
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        (CRASH, "/opt/app is not running"),
-        (
-            f'({CRASH} (last line: "no "queue"; sorry")); fix it',
-            '(/opt/app exited after "no "queue"; sorry"); fix it',
-        ),
-        (
-            f'{CRASH} (last line: "FATAL"); its process exited with status 1',
-            '/opt/app exited with status 1 after "FATAL"',
-        ),
-        (
-            f"{CRASH}; it left behind sh; its process was killed by signal 9 (Killed)",
-            "/opt/app was killed by signal 9 (Killed); it left behind sh",
-        ),
         (
             'last error: start on ip "::1" returned 5 (not installed): ip:::1: x does not exist',
             "last error: x does not exist",

@@ -99,7 +99,7 @@ def _find_unfinished_rollout(paths: BootPaths, site: Site) -> Rollout | None:
         return None
     try:
         rollout = rolling_reboot.parse_rollout(run_on_node(paths, member, rolling_reboot.QUERY).output)
-    except UnreadableError:  # release 0.1.0 has no rollouts
+    except UnreadableError:  # the command has failed, and printed no JSON
         return None
     return None if rollout is None or rollout.is_over else rollout
 

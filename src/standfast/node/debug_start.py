@@ -137,15 +137,7 @@ class _DebugTracker:
         except (OSError, UnreachableError) as error:
             return self._build_refusal(str(error))
         self.is_announced = isinstance(answer, control.Acknowledged)
-        has_earlier_release = isinstance(answer, control.Failure) and answer.code in (
-            "upgrade-needed",
-            "call-unreadable",
-        )
-        return (
-            ""
-            if self.is_announced or has_earlier_release
-            else self._build_refusal(describe_call_failure(answer))
-        )
+        return "" if self.is_announced else self._build_refusal(describe_call_failure(answer))
 
     def stop_instance(self, *, is_local: bool) -> bool:
         """Have the cluster end a debug-start on this node, or else on another. Return False if that fails."""

@@ -1,4 +1,4 @@
-"""The REST API gives the true state of each service, also for nodes of earlier releases."""
+"""The REST API gives the true state of each service."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""There is one rollout at most, it changes only as it stands, and no node of an earlier release ever sees one."""
+"""At most one rollout exists, and a change applies only to its current state."""
 
 from msgspec.structs import replace
 
