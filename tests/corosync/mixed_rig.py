@@ -129,7 +129,14 @@ class MixedRig:
 
 @contextmanager
 def mixed_rig(
-    release: int, *, agent: str = "", more: str = "", nodes: int = 3, totem: str = TOTEM, edit: str = ""
+    release: int,
+    *,
+    agent: str = "",
+    more: str = "",
+    nodes: int = 3,
+    totem: str = TOTEM,
+    edit: str = "",
+    watchdogs: bool = False,
 ) -> Iterator[MixedRig]:
     """Nodes of one release, whose service runs. `edit` is a sed script for their cluster.conf."""
     need_corosync()
@@ -137,7 +144,13 @@ def mixed_rig(
         Path(folder).chmod(0o755)
         releases = Releases(Path(folder))
         with storm_rig(
-            nodes, totem=totem, start=False, python=str(releases.python), agent=agent, more=more
+            nodes,
+            totem=totem,
+            start=False,
+            python=str(releases.python),
+            agent=agent,
+            more=more,
+            watchdogs=watchdogs,
         ) as rig:
             mixed = MixedRig(rig, releases)
             for name in rig.names if edit else ():

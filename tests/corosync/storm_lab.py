@@ -87,6 +87,7 @@ def storm_rig(
     agent: str = "",
     more: str = "",
     python: str = sys.executable,
+    watchdogs: bool = False,
 ) -> Iterator[Rig]:
     """Make a cluster on corosync whose service runs; everything goes away with the block.
 
@@ -115,7 +116,12 @@ def storm_rig(
         if agent:
             _install(folder / "agents/stubborn", agent)
         wanted = LabOptions(
-            directory=folder / "lab", config=config, corosync=True, start_daemons=start, daemon=daemon
+            directory=folder / "lab",
+            config=config,
+            corosync=True,
+            start_daemons=start,
+            daemon=daemon,
+            watchdogs=watchdogs,
         )
         with (
             Lab.up(wanted) as lab,
