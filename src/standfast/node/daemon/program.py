@@ -53,6 +53,7 @@ from standfast.node.corosync.node_list_server import serve_node_list, serve_solo
 from standfast.node.daemon import exit_reason as exits
 from standfast.node.daemon.address_lifetime_subsystem import keep_inherited_addresses
 from standfast.node.daemon.assembly import Daemon
+from standfast.node.daemon.fencing.lossy_link_guard import guard_link_while_connecting
 from standfast.node.daemon.sd_notify import send_final_status
 from standfast.node.daemon.start_signals import EarlySignalHandlers, SignalKeepingLoop, block_signals_for_exec
 from standfast.node.daemon.startup_inputs import StartupInputs, load_startup_inputs
@@ -302,7 +303,8 @@ async def _connect_and_run(
         await replace_example_corosync(setup.paths, me.cluster)
         async with serve_node_list(CONF, setup.paths.cluster_conf, setup.config, me.nodeid, history):
             keeper.notifier.send_status("looking for other nodes")
-            corosync = await corosync_engine.attach(me.nodeid, me.name, me.cluster, votes)
+            async with guard_link_while_connecting(setup, history):
+                corosync = await corosync_engine.attach(me.nodeid, me.name, me.cluster, votes)
             return await run_on(corosync, corosync.token_ms)
     if options.sequencer is None:
         solo = SoloEngine(me.nodeid, me.name, votes, view_id=time.time_ns() // 1_000_000)

@@ -1,8 +1,8 @@
 """Withdraws this node if its lease is overdue because its own link loses packets. See fencing/link_loss.py."""
 
 import asyncio
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
 
 from standfast.conf.fencing.self_fencing import RENEWAL_MS
 from standfast.conf.model import Cluster
@@ -10,8 +10,11 @@ from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.errors import StandfastError
 from standfast.fencing.link_loss import WITHDRAWAL_PERCENT, find_overdue_lease_ms
 from standfast.node.corosync.lossy_link import REMEDY, describe_lossy_link
+from standfast.node.corosync.running_corosync import kill_corosync
 from standfast.node.daemon.exit_reason import GaveWay
 from standfast.node.daemon.runtime import DaemonRuntime
+from standfast.node.daemon.startup_inputs import StartupInputs
+from standfast.node.files.event_history import NodeHistory
 
 PROBES_S_MAX = 10.0
 PAUSE_S = 1.0  # between two tests, because the lease of a node without quorum stays overdue
@@ -36,13 +39,44 @@ class LossyLinkGuard:
             self._test = runtime.tasks.create_task(self._withdraw_if_at_fault(cluster, overdue_ms))
 
     async def _withdraw_if_at_fault(self, cluster: Cluster, overdue_ms: int) -> None:
-        setup, problem = self._runtime.setup, ""
-        where = str(setup.paths.cluster_conf)
-        # Other checks report unresolved names, and a shortage of descriptors, threads or memory.
-        with suppress(StandfastError, OSError, RuntimeError, MemoryError):
-            problem = await call_in_thread_with_timeout(
-                lambda: describe_lossy_link(cluster, where, setup.me.nodeid, WITHDRAWAL_PERCENT), PROBES_S_MAX
-            )
+        problem = await _test_link(self._runtime.setup, cluster)
         if problem and self._compute_lease_age_ms() >= overdue_ms:
             self._runtime.request_exit(GaveWay(f"{problem}; {REMEDY}", problem, is_urgent=True))
         await asyncio.sleep(PAUSE_S)
+
+
+@asynccontextmanager
+async def guard_link_while_connecting(setup: StartupInputs, history: NodeHistory) -> AsyncIterator[None]:
+    """Kill corosync if a starting daemon waits for it because of this node's link. The connection then fails.
+
+    Such a corosync stalls the other nodes as well, and its daemon would never get far enough to miss a lease.
+    """
+
+    async def guard() -> None:
+        await asyncio.sleep(2 * RENEWAL_MS / 1000)
+        while not (problem := await _test_link(setup, setup.config)):
+            await asyncio.sleep(PAUSE_S)
+        history.add("node.gives-way", setup.me.name, f"{problem}; {REMEDY}")
+        with suppress(StandfastError, OSError):  # the next daemon tries again
+            await asyncio.to_thread(kill_corosync)
+
+    if find_overdue_lease_ms(setup.config, setup.me.nodeid) is None:
+        yield
+        return
+    try:
+        async with asyncio.TaskGroup() as tasks:
+            task = tasks.create_task(guard())
+            yield
+            task.cancel()
+    except ExceptionGroup as failures:  # callers expect the connection's own error
+        raise failures.exceptions[0] from None
+
+
+async def _test_link(setup: StartupInputs, cluster: Cluster) -> str:
+    where = str(setup.paths.cluster_conf)
+    # Other checks report unresolved names, and a shortage of descriptors, threads or memory.
+    with suppress(StandfastError, OSError, RuntimeError, MemoryError):
+        return await call_in_thread_with_timeout(
+            lambda: describe_lossy_link(cluster, where, setup.me.nodeid, WITHDRAWAL_PERCENT), PROBES_S_MAX
+        )
+    return ""
