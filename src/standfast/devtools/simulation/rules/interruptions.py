@@ -12,6 +12,7 @@ from typing import override
 
 from msgspec.structs import replace
 
+from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
 from standfast.conf.instances import (
     get_configured_name,
     get_copy_node,
@@ -60,6 +61,7 @@ class NeedlessInterruption(InstanceRule):
         super().__init__(instances)
         self._configs: list[Cluster] = []  # in use since the cluster was idle
         self._nodes: set[NodeId] = set()  # disturbed since then
+        self._leaving: set[NodeId] = set()  # asked to leave since then
         self._services: set[ServiceName] = (
             set()
         )  # that failed, were changed or were named in a request since then
@@ -79,6 +81,8 @@ class NeedlessInterruption(InstanceRule):
         if not _is_healthy(instance, self.instances):
             return
         key, now_ms = (instance.name, instance.nodeid), self.instances.now_ms
+        if self._is_quorum_ending(instance.nodeid):
+            self._add_nodes((instance.nodeid,))
         if instance.nodeid not in self._nodes and instance.service not in find_affected(
             self._services, self._configs
         ):
@@ -117,6 +121,7 @@ class NeedlessInterruption(InstanceRule):
                 self._configs, self._nodes, self._spared = self._configs[-1:], set(), set()
                 self._waiting = {get_configured_name(name) for name, _ in self._failed} | set(step.deferred)
                 self._services = set(self._waiting)
+                self._leaving.clear()
             case steps.StartedByHand() if is_primary(step.service):
                 self._promoted_by_hand.add((step.service, step.nodeid))
             case steps.DemotedCopyRecovers():
@@ -150,6 +155,7 @@ class NeedlessInterruption(InstanceRule):
                 self._add_event(get_configured_name(ServiceName(step.service)))
             case steps.OperatorRequestSent(operation="leave" | "remove"):
                 self._add_nodes((step.nodeid,))
+                self._leaving.add(step.nodeid)
             case steps.OperatorRequestSent(operation="full stop" | "cancel stop"):
                 self._add_event(*(service.name for service in self._list_services()))
             case steps.AttributeChanged() if step.service:
@@ -170,6 +176,16 @@ class NeedlessInterruption(InstanceRule):
                 self._apply_repair(step.service)
             case _:
                 pass
+
+    def _is_quorum_ending(self, nodeid: NodeId) -> bool:
+        """Return True if departures are about to take the majority from an undisturbed node with watchdog fencing."""
+        if (
+            not self._leaving
+            or nodeid in self._nodes
+            or self.instances.faults.has_majority_without(self._leaving)
+        ):
+            return False
+        return any(is_fenced_by_watchdog(config, nodeid) for config in self._configs)
 
     def _apply_repair(self, name: ServiceName) -> None:
         """Count the first retry after the end of a fault as a new event for the related services.

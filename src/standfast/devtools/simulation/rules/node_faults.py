@@ -40,6 +40,12 @@ class NodeFaults:
         """Return True if the node has joined the cluster since it last had no files."""
         return nodeid in self._veterans
 
+    def has_majority_without(self, nodes: set[NodeId]) -> bool:
+        """Return True if the other members have more than half of the votes."""
+        return 2 * sum(self._votes.get(nodeid, 0) for nodeid in self._members - nodes) > sum(
+            self._votes.values()
+        )
+
     def process_step(self, step: steps.Step) -> None:
         """Advance past a step."""
         touched = self.disturbed = self._apply_fault(step)
