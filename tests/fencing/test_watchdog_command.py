@@ -15,6 +15,7 @@ from tests.support.waiting import eventually
 
 from standfast.lab.client_protocol import DaemonAction
 from standfast.lab.cluster import Lab, LabOptions
+from standfast.lab.filesystem import DETECT_VIRT
 from standfast.lab.layout import LabPaths, node_daemon_command
 from standfast.linux.watchdog import TIMEOUT_S
 
@@ -104,10 +105,7 @@ def test_later_changes_respect_the_watchdog(cluster: Cluster) -> None:
     cluster.run("standfast config set token= stall_tolerance=30s --yes", "vapp1")
     assert 'watchdog_timeout="31"' in cluster.run("standfast config show")
 
-    become_guest = (
-        'mkdir -p "${STANDFAST_PREFIX:?}/proc"; echo hypervisor >"${STANDFAST_PREFIX:?}/proc/cpuinfo"'
-    )
-    assert cluster.lab.node("vapp3").run(("sh", "-c", become_guest)).returncode == 0
+    cluster.run(f"mount --bind /bin/true {DETECT_VIRT}", "vapp3")  # in its own mount namespace
     add_disk = (
         "standfast service create d autostart=0 --resource bind-mount source=/srv/a mountpoint=/srv/b --yes"
     )
