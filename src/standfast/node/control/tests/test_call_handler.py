@@ -73,6 +73,9 @@ class Around:
     def exit_without_leaving(self) -> None:
         self.has_ended = True
 
+    def is_waiting_for_address(self, service: ServiceName) -> bool:
+        return service == "waiting"
+
     def restart(self) -> None:
         self.has_ended = True
 
@@ -178,6 +181,13 @@ def test_daemon_does_not_restart_while_agents_are_at_work(
     )
     (answer,) = answers(node, around, tmp_path, RestartDaemon())
     assert (isinstance(answer, Failure), around.has_ended) == (is_torn, not is_torn)
+
+
+def test_daemon_restarts_while_a_start_only_waits_for_an_address(tmp_path: Path) -> None:
+    node, around = starting(), Around()
+    work = ServiceWork(name=ServiceName("waiting"), phase=Phase.STARTING)
+    answers(replace(node, own_work=put_service_work(node.own_work, work)), around, tmp_path, RestartDaemon())
+    assert around.has_ended
 
 
 def test_daemon_that_ends_without_the_cluster_is_seen_to_leave(tmp_path: Path) -> None:
