@@ -115,7 +115,7 @@ def test_one_of_two_with_an_old_file_continues_and_takes_the_newer_one_of_the_ot
         newest = server.copies["vapp2"] = update(rig)
         cut_power(rig, server)
         rig.lab.power_on("vapp1")
-        rig.logs("fence.done subject=vapp2")
+        rig.power_on_after_fencing("vapp2")
         rig.audit()
         eventually(lambda: (versions(rig), files(rig)) == ([2, 2], {newest}), what="the newest file")
         assert rig.events("vapp1").count(("fence.done", "vapp2")) == 1
@@ -140,7 +140,7 @@ def test_newer_file_that_corosync_cannot_take_while_it_runs_is_kept_and_reported
         )
         cut_power(rig, server)
         rig.lab.power_on("vapp1")
-        rig.logs("fence.done subject=vapp2")
+        rig.power_on_after_fencing("vapp2")
         rig.logs("config.not-taken subject=vapp2")
         rig.audit(explained=("config.not-taken subject=vapp2",))
         assert (versions(rig), files(rig)) == ([1, 1], {old})
