@@ -9,10 +9,8 @@ from msgspec.structs import replace
 
 from standfast.cluster.explanation.fence_status import build_fence_report
 from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
-from standfast.cluster.fencing.watchdog_proof import find_lease_step
 from standfast.cluster.membership import get_incarnation
 from standfast.cluster.participant import Participant
-from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
 from standfast.cluster.state import (
     CheckRequest,
     ClusterState,
@@ -24,7 +22,6 @@ from standfast.cluster.state import (
     Outcome,
 )
 from standfast.cluster.storage.dlm_use import describe_recovery_obstacle
-from standfast.conf.fencing.fence_effects import OffProof, get_fence_effect
 from standfast.conf.fencing.self_fencing import is_self_fencing
 from standfast.conf.model import ClusterNode
 from standfast.fencing.device_trust import (
@@ -35,8 +32,7 @@ from standfast.fencing.device_trust import (
     list_wrong_machine_evidence,
     select_retested,
 )
-from standfast.fencing.drill_result import DrillResult, can_be_drilled, compute_method_digest
-from standfast.fencing.record import shorten_agent_output
+from standfast.fencing.drill_result import DrillResult
 from standfast.fencing.watchdog_wait import add_watchdog_arguments, is_being_fenced
 from standfast.ids import Incarnation, NodeId
 from standfast.node.control.control_socket import ReplyCallback
@@ -47,6 +43,11 @@ from standfast.node.control.status_line import is_active_member
 from standfast.node.fencing.device_checks import POWER_DOWN_S, IsMemberRunning
 from standfast.node.fencing.devices import FenceDeviceController, FenceOperationResult
 from standfast.node.fencing.fencelog import FenceLog
+from standfast.node.fencing.method_drill import (
+    asks_node_to_reset,
+    build_drill_result,
+    explain_unavailable_method,
+)
 from standfast.node.fencing.watchdog_drill import (
     WatchdogWait,
     explain_unusable_watchdog,
@@ -56,7 +57,6 @@ from standfast.node.files.event_history import NodeHistory
 from standfast.wire.control import fencing
 from standfast.wire.control.protocol import Acknowledged, Failure, Progress
 from standfast.wire.operations import Code
-from standfast.wire.protocol_versions import METHOD_DRILLS_SINCE
 from standfast.wire.reasons import Reason, ReasonCode
 
 CHECK_S_MAX = 180.0  # timeout for the device checks of all nodes
@@ -198,41 +198,16 @@ class FenceHandler:
         ):
             done = replace(done, ok=False, text=text)
         answer = self._log_result("fence", node, done)
-        drill = await self._judge_drill(node, call.method, state, done, cut_ms) if call.drill else None
+        drill = None
+        if call.drill:
+            method = node.methods[call.method]
+            switches_power = await self._devices.list_power_cuts(method, never)
+            drill = build_drill_result(node, method, done, cut_ms if switches_power else None)
         reporting = self._tasks.create_task(
             self._report_result(node, incarnation, done, because, submit, drill=drill)
         )
         await asyncio.wait((reporting,), timeout=REPORT_S_MAX)
         reply(answer)
-
-    async def _judge_drill(
-        self,
-        node: ClusterNode,
-        number: int,
-        before: ClusterState | None,
-        done: FenceOperationResult,
-        cut_ms: int,
-    ) -> DrillResult | None:
-        """Return the result to store for a drilled method. None: the drill has shown nothing, or tested a watchdog."""
-        method, never = node.methods[number], asyncio.get_running_loop().create_future()
-        if before is None or not can_be_drilled(method) or find_lease_step(node) in method.steps:
-            return None
-        digest = compute_method_digest(method)
-        if not done.ok:
-            cause = done.text.removeprefix(f'method "{method.name}": ')
-            return DrillResult(digest=digest, failure=shorten_agent_output(cause) or "it failed")
-        if await self._devices.list_power_cuts(method, never):
-            has_gone_down = any(evidence.kind is EvidenceKind.RIGHT_MACHINE for evidence in done.evidence)
-            return DrillResult(digest=digest, cut_ms=cut_ms) if has_gone_down else None
-        # A node without access to its storage keeps running, but one that is told to reset itself must not.
-        must_reset = any(
-            is_self_fencing(step) or get_fence_effect(step).proof is OffProof.SBD_MESSAGE
-            for step in method.steps
-        )
-        member = before.member(node.nodeid)
-        if must_reset and member is not None and await self._is_running(member, 0):
-            return DrillResult(digest=digest, failure=f"{node.name} kept running after it was told to reset")
-        return DrillResult(digest=digest)
 
     def _log_result(self, action: str, node: ClusterNode, done: FenceOperationResult) -> fencing.Fenced:
         """Add the result of a manual fencing or unfencing to the history, and return the answer to its call."""
@@ -249,11 +224,14 @@ class FenceHandler:
         cancel: asyncio.Future[None],
     ) -> FenceOperationResult:
         """Return a successful fencing with its evidence, or a failure if the node has kept running."""
-        cuts = await self._devices.list_power_cuts(node.methods[done.runs[-1].method], cancel)
+        method = node.methods[done.runs[-1].method]
+        cuts = await self._devices.list_power_cuts(method, cancel)
         member, steps = None if before is None else before.member(node.nodeid), [task.device for task in cuts]
         if before is None or member is None:
             return done
         if not cuts:
+            if wait.is_drill and asks_node_to_reset(node, method) and await self._is_running(member, 0):
+                return replace(done, ok=False, text=f"{node.name} kept running after it was told to reset")
             return await verify_watchdog_fencing(before, member, wait, done, self._is_running)
         if await self._is_running(
             member, POWER_DOWN_S if all(task.confirm for task in cuts) else RESET_S_MAX
@@ -349,7 +327,7 @@ class FenceHandler:
         if state is None or member is None or member.status is not MemberStatus.ONLINE:
             text = f"{node.name} is not a member; a drill needs a healthy node"
             return Failure(code="fence-refused", text=text)
-        if text := _explain_unavailable_method(state, node, call.method):
+        if text := explain_unavailable_method(state, node, call.method):
             return Failure(code="fence-refused", text=text)
         if debugged := next((r.name for r in state.services if r.debug_node == node.nodeid), None):
             text = f"{debugged} may be running on {node.name}; stop it first with: standfast service disable {debugged}"
@@ -458,15 +436,6 @@ class FenceHandler:
         nodes = self._get_nodes()
         wanted = self._me if name is None else find_node(((n.name, n.nodeid) for n in nodes), name)
         return next((n for n in nodes if n.nodeid == wanted), None)
-
-
-def _explain_unavailable_method(state: ClusterState, node: ClusterNode, number: int) -> str:
-    """Return why a drill cannot select the method with this index, or ""."""
-    if not number:
-        return ""
-    if not 0 < number < len(node.methods):
-        return f"{node.name} has no fence method number {number + 1}; see: standfast fence device list"
-    return describe_unmet_requirement(Requirement(METHOD_DRILLS_SINCE, "a drill of a fallback method"), state)
 
 
 async def _submit_and_wait(submit: SubmitRequest, request: Callable[[str], OperatorRequest]) -> Outcome:
