@@ -12,6 +12,7 @@ from pathlib import Path
 
 from tests.console.chromium import running_chromium
 from tests.machines.console_site import ONE, WAIT_S, Site, User, open_site
+from tests.support.drills import drill_nodes
 from tests.support.waiting import eventually
 
 from standfast.lab.postgresql import create_servers
@@ -33,6 +34,7 @@ def main() -> int:
         tempfile.TemporaryDirectory() as profile,
         running_chromium(Path(profile)) as page,
     ):
+        drill_nodes(site.lab, [machine.name for machine in site.lab.layout().machines])
         admin = User(page, site.url)
         page.sign_in(site.run_console_command("--login"))
         site.api = site.sign_in()
