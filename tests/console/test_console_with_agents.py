@@ -208,7 +208,6 @@ def test_fence_devices_of_a_node_are_checked_from_the_forms(admin: Browser) -> N
 def test_odd_password_reaches_its_fence_agent_and_nothing_else(admin: Browser, cluster: Rig) -> None:
     password, here = "hush a b'\"&<;$(x)", "/clusters/rig/compose"
     plugs = Plugs(cluster.folder / "plugs", "2")
-    (plugs.folder / "password").write_text(password)
     program = plugs.folder / "fence_plugs"
     program.write_text(
         program.read_text().replace("action=reboot ", "ps -ww -e -o args e >>processes\naction=reboot ")
@@ -221,6 +220,7 @@ def test_odd_password_reaches_its_fence_agent_and_nothing_else(admin: Browser, c
     task = admin.call("/api/clusters/rig/config/apply", version=config["version"], text=text, plan=plan["id"])
     ended(admin, task.json["id"])
 
+    (plugs.folder / "password").write_text(password)
     admin.get(f"{here}/fencing")
     device = {"at": "fencedevices:/fencedevice:plugs", "a:name": "plugs", "a:agent": str(program)}
     assert admin.send(f"{here}/part", **device, **{"a:passwd": password}).status == 303

@@ -123,7 +123,7 @@ def cluster() -> Iterator[Rig]:
         node = found.nodes[0]
         eventually(lambda: any("cannot log in" in line.text for line in node.history()), what="the failure")
         assert "Version 2 is active" in run_one(
-            node, "standfast config apply --yes -", Right.CONFIG, build_conf(found, 2)
+            node, "standfast config apply --force --yes -", Right.CONFIG, build_conf(found, 2)
         )
         assert "Failed: " in run_one(node, "standfast fence check", Right.NODE_CMD)
         assert "fence vapp2 success" in run_one(node, "fence_node vapp2", Right.NODE_CMD)
