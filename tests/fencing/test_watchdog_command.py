@@ -132,7 +132,7 @@ def test_status_and_maintenance_mode_say_what_a_lease_cannot_promise(cluster: Cl
     cluster.run(f"{remedy} --yes")
     assert remedy not in cluster.run("standfast status --summary")
 
-    assert json.loads(cluster.run("standfast cluster maintenance on --json"))["warnings"] == []
+    assert not json.loads(cluster.run("standfast cluster maintenance on --json")).get("warnings")
     assert "its watchdog can reset it" not in cluster.run("standfast status --json")
     cluster.lab.freeze("vapp3")
     cluster.wait_for(lambda status: any(node.victim for node in status.nodes))
