@@ -186,6 +186,7 @@ def test_node_that_may_start_alone_keeps_the_leases_armed_until_it_knows_of_the_
         enter_maintenance(world)
         state = get_state(world, 1)
     assert may_disarm(state)
+    assert not may_disarm(replace(state, store_index=0))
     without_node_3 = replace(state, members=state.members[:2])
     assert (may_disarm(without_node_3), may_join_unarmed(without_node_3)) == (False, False)
 

@@ -65,6 +65,8 @@ def may_disarm(state: ClusterState) -> bool:
     """Return True if an active member's watcher may forget its plans."""
     if get_lease_suspension(state) is not LeaseSuspension.DISARMED:
         return False
+    if not state.store_index:  # after a cold start, no member has confirmed the founder's store
+        return False
     return overlaps_every_quorum(state, list_store_writers(state, state.store_index))
 
 
