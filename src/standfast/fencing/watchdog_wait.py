@@ -82,7 +82,7 @@ def shorten_watchdog_wait(method: FenceMethod, waited_s: int) -> FenceMethod:
     """Return the method with `waited_s` less to wait for fence_watchdog. The wait of fence_disk begins with its message."""
 
     def shorten(step: FenceStep) -> FenceStep:
-        if step.agent != AGENT:
+        if step.agent != AGENT or "uuids" in dict(step.arguments):
             return step
         arguments = (
             (name, str(max(1, int(value) - waited_s)) if name == "wait" and value.isdecimal() else value)
