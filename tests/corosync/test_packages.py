@@ -466,7 +466,7 @@ def check_drill(cluster: FreshCluster, node: BootedMachine, client: Client) -> N
 
 
 def check_fencing(cluster: FreshCluster, victim: BootedMachine) -> None:
-    """Disconnect a node that runs the service "site". It must have reset before the service starts elsewhere."""
+    """Let the daemons of a node with the service "site" hang. It must reset before the service starts elsewhere."""
 
     def has_failed_over() -> bool:
         others = (node for node in cluster.nodes if node is not victim)
@@ -474,7 +474,7 @@ def check_fencing(cluster: FreshCluster, victim: BootedMachine) -> None:
 
     holder, resets = cluster.find_holder(), list(cluster.resets)
     type_in(holder, f"clusvcadm -d site\nclusvcadm -e site -m {victim.name}", "/root")
-    victim.unplug()
+    victim.must("kill", "-STOP", victim.unit("standfastd", "MainPID"), victim.unit("corosync", "MainPID"))
     eventually(has_failed_over, what="the failover", within_s=2 * WATCHDOG_FAILOVER_S_MAX)
     assert cluster.resets == [*resets, victim.name]
     cluster.boot_after_reset(victim)
@@ -483,21 +483,38 @@ def check_fencing(cluster: FreshCluster, victim: BootedMachine) -> None:
     )
 
 
+def set_up_previous_with_watchdogs(cluster: FreshCluster) -> None:
+    create_service = read_readme("fencing").replace("\\\n", "").splitlines()[-1]
+    install_previous(cluster)
+    cluster.add_watchdogs()
+    setup = "standfast cluster setup shop vapp1 vapp2 vapp3 --watchdog --yes"
+    type_in(cluster.nodes[0], f"{setup}\n{create_service}", "/root")
+
+
 @pytest.mark.long
 @pytest.mark.timeout(1500)
-def test_upgrade_and_downgrade_reset_only_lost_nodes(package: Path, previous: Path) -> None:
-    create_service = read_readme("fencing").replace("\\\n", "").splitlines()[-1]
+def test_upgrade_and_downgrade_reset_only_hung_nodes(package: Path, previous: Path) -> None:
     with fresh_cluster({"/root": package, "/root/previous": previous}, 3) as cluster:
-        install_previous(cluster)
-        cluster.add_watchdogs()
-        setup = "standfast cluster setup shop vapp1 vapp2 vapp3 --watchdog --yes"
-        type_in(cluster.nodes[0], f"{setup}\n{create_service}\n{CREATE_SITE}", "/root")
-        alerts, client = cluster.add_webhook(), cluster.start_client("nginx")
+        set_up_previous_with_watchdogs(cluster)
+        type_in(cluster.nodes[0], CREATE_SITE, "/root")
+        client = cluster.start_client("nginx")
 
         change_release(cluster, client, read_example("upgrade-package"), partial(check_fencing, cluster))
-        (victim,) = cluster.resets
-        assert [text for text in list_false_alarms(alerts) if not re.search(f"{victim}|site", text)] == []
-        cluster.resets.clear()
+        (victim,) = (node for node in cluster.nodes if [node.name] == cluster.resets)
+        type_in(victim, "standfast node stop\nstandfast node start", "/root")  # replaces its watcher
+        change_release(cluster, client, DOWNGRADE, partial(check_fencing, cluster))
+
+        assert cluster.resets == [victim.name] * 2
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1500)
+def test_upgrade_resets_no_node_with_watchdog_fencing(package: Path, previous: Path) -> None:
+    with fresh_cluster({"/root": package, "/root/previous": previous}, 3) as cluster:
+        set_up_previous_with_watchdogs(cluster)
+        alerts, client = cluster.add_webhook(), cluster.start_client("nginx")
+
+        change_release(cluster, client, read_example("upgrade-package"))
 
         holder, began_s = cluster.find_holder(), time.monotonic()
         for node in sorted(cluster.nodes, key=lambda node: node is holder):
@@ -507,10 +524,9 @@ def test_upgrade_and_downgrade_reset_only_lost_nodes(package: Path, previous: Pa
         await_health(holder)
         outage_s = client.measure_outage_s(began_s)
         print(f"longest pause while each node is stopped and started: {outage_s:.1f} s")
-        assert (outage_s < MOVE_S_MAX, cluster.resets) == (True, [])
-        check_drill(cluster, holder, client)
+        assert (outage_s < MOVE_S_MAX, cluster.resets, list_false_alarms(alerts)) == (True, [], [])
 
-        # The watchers of this release outlive the downgrade.
-        change_release(cluster, client, DOWNGRADE, partial(check_fencing, cluster))
+        check_drill(cluster, holder, client)
         check_failover(cluster, client, WATCHDOG_FAILOVER_S_MAX)
-        assert len(cluster.resets) == 2
+        assert cluster.resets == [holder.name]
+        assert list_false_alarms(alerts)
