@@ -124,7 +124,9 @@ def test_one_session_writes_throughout_the_upgrade_and_the_downgrade(
         assert pause_s < 10
         for machine, offset in zip(machines, logged, strict=True):
             journal = machine.journal()[offset:]
-            found = re.findall(r".*(?:operation=(?:start|stop|promote|demote)|Traceback).*", journal)
+            found = re.findall(
+                r".*(?:operation=(?:start|stop|promote|demote)|agent\.failed|Traceback).*", journal
+            )
             assert [line for line in found if "service:extra" not in line] == []
 
         shell(primary, "standfast service move postgresql vapp2")

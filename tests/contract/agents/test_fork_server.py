@@ -363,6 +363,20 @@ def test_loaded_agent_runs_the_new_release_once_the_old_directory_is_gone(
         assert server.run(request)[1].status == 42
 
 
+def test_agent_that_loses_its_python_while_it_runs_is_repeated_by_the_new_release(tmp_path: Path) -> None:
+    old, new = tmp_path / "old", tmp_path / "new"
+    copy_installation(old)
+    copy_installation(new)
+    file = f"{get_agent_module('service').replace('.', '/')}.py"
+    (old / file).write_text(
+        f"import os\ndef main(*_):\n    os.rename('{old}', '{old}.removed')\n    import standfast.cron_times\n"
+    )
+    (new / file).write_text("raise SystemExit(42)\n")
+    request = RunAgent(id=1, agent="service", operation="status", environment=(("PYTHONPATH", str(new)),))
+    with fork_server(["env", f"PYTHONPATH={old}"]) as server:
+        assert server.run(request)[1].status == 42
+
+
 @pytest.mark.parametrize("kind", RESOURCE_AGENTS)
 def test_agent_is_the_same_as_a_program(server: ForkServer, kind: str) -> None:
     """The server runs it that way after an upgrade."""
