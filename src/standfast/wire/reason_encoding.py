@@ -15,12 +15,6 @@ _DEPTH_MAX = 16  # reasons that are nested more deeply are read as plain text
 _CACHE_SIZE = 1024  # thousands of services share a few reasons
 
 
-_ADDED_BY_TEXT = {
-    code.value: code() for code in ReasonCode if code.name not in LEGACY_TEXTS and "{" not in code.value
-}
-"""The codes without arguments that the previous release lacks, by the text that it uses for each."""
-
-
 @lru_cache(_CACHE_SIZE)
 def encode_reason(reason: Reason) -> str:
     """Encode a reason so that the previous release can read it, as files and mixed clusters require."""
@@ -41,8 +35,6 @@ def decode_reason(text: str, depth: int = 0) -> Reason:
     keys = _list_argument_names(ReasonCode[name]) if name in ReasonCode.__members__ else None
     if keys is None or len(keys) != len(values) or depth > _DEPTH_MAX:
         return ReasonCode.TEXT(text=text)
-    if name == ReasonCode.TEXT.name and values[0] in _ADDED_BY_TEXT:
-        return _ADDED_BY_TEXT[values[0]]
     pairs = zip(keys, values, strict=True)
     return ReasonCode[name](
         **{k: decode_reason(v, depth + 1) if k in NESTED_ARGUMENTS else v for k, v in pairs}

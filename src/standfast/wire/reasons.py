@@ -60,6 +60,8 @@ class ReasonCode(Enum):
 
     def __call__(self, **arguments: object) -> Reason:
         """Return a reason with this code. The arguments are the placeholders of its text."""
+        if self is ReasonCode.TEXT and (added := _ADDED_BY_TEXT.get(str(arguments["text"]))):
+            return Reason(added, {})  # whether it is computed or decoded, a text has one form on all members
         return Reason(self, {k: v if isinstance(v, Reason) else str(v) for k, v in arguments.items()})
 
     # Primaries
@@ -570,6 +572,12 @@ class ReasonCode(Enum):
     TEXT = "{text}"
 
 
+_ADDED_BY_TEXT = {
+    code.value: code for code in ReasonCode if code.name not in LEGACY_TEXTS and "{" not in code.value
+}
+"""The codes without arguments that the previous release lacks, by the text that it uses for each."""
+
+
 def _convert_for_previous_release(code: ReasonCode, arguments: dict[str, str | Reason]) -> Reason | None:
     """Return a reason without the codes that the previous release lacks, or None if it has no such code."""
     nested = {k: v.released_form for k, v in arguments.items() if isinstance(v, Reason) and v.released_form}
@@ -577,7 +585,7 @@ def _convert_for_previous_release(code: ReasonCode, arguments: dict[str, str | R
         return Reason(code, arguments | nested) if nested else None
     # That release built one sentence, and renamed only the commands in the texts of its own codes.
     texts = {k: v.arguments["text"] for k, v in nested.items() if v.code is ReasonCode.TEXT}
-    return ReasonCode.TEXT(text=code.value.format_map(arguments | texts))
+    return Reason(ReasonCode.TEXT, {"text": code.value.format_map(arguments | texts)})
 
 
 OWNER_LOST = ReasonCode.OWNER_LOST()

@@ -113,6 +113,11 @@ def test_added_code_is_text_for_the_previous_release(code):
     assert (received.because, str(received.because)) == (reason, str(reason))
 
 
+def test_agent_output_that_equals_an_added_text_survives_a_snapshot():
+    reason = ReasonCode.TEXT(text=str(ReasonCode.QUORUM_LOST()))
+    assert encode_exact_reason(decode_reason(encode_exact_reason(reason))) == encode_exact_reason(reason)
+
+
 def test_added_code_keeps_the_former_commands_of_its_sentence():
     conflict = ReasonCode.SURVEY_CONFLICT(name="vapp1", text="is absent; run standfast up")
     reason = ReasonCode.STAYS_FROZEN(cause=conflict)
