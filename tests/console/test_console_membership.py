@@ -59,7 +59,7 @@ def test_cluster_is_made_of_free_nodes(admin: Browser, nodes: StandIns) -> None:
     assert ('<cluster name="alpha" config_version="1">' in conf, "two_node" in conf) == (True, False)
     assert len({node.files for node in found}) == 1
     assert [command.arguments for command in found[2].commands] == [
-        ("standfast", "node", "start", "--no-wait"),
+        ("standfast", "node", "start", "--no-wait", "--engine", "corosync"),
     ]
     assert admin.get("/api/newcomers").json == []
     admin.call("/api/clusters/alpha/forget")
