@@ -84,7 +84,9 @@ def restore_maintenance(state: ClusterState) -> ClusterState:
     """Apply a record from a node's disk. If it says that maintenance has ended, the probes still come first."""
     stored = read_stored_maintenance(state.store)
     if stored is not None or state.maintenance is None:
-        return replace(state, maintenance=stored)
+        state = replace(state, maintenance=stored)
+        # What the members have confirmed so far says nothing about this record, on which their leases depend.
+        return replace(state, store_index=state.index) if get_lease_suspension(state) else state
     request = MaintenanceRequest(
         id=f"{RESTORE_REQUEST_PREFIX}{state.epoch}-{state.index}",
         asked_by=state.begun_by,
