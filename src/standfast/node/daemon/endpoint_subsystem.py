@@ -213,11 +213,12 @@ class EndpointSubsystem(Subsystem):
         if (state := self._state) is None:
             return
         for record in filter(None, map(state.service, results)):
-            own = results[record.name].by_name
+            own = dict(results[record.name].by_name)
             for verdict in judge_endpoints(state, record):
                 if verdict.is_disputed and (name := verdict.endpoint.name) in own:
                     self._router.is_needed.set()
                     own[name] = replace(own[name], reaches_router=self._router.reaches_router)
+                    results[record.name] = replace(results[record.name], by_name=frozendict(own))
 
     def _iter_assignments(self, state: ClusterState) -> Iterator[tuple[ServiceRecord, Endpoint]]:
         me = self._runtime.setup.me.nodeid
