@@ -163,4 +163,4 @@ def _terminate_listener(path: Path) -> None:
 
 
 def _read_peer_pid(connection: socket.socket) -> int:
-    return struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
+    return int(struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0])

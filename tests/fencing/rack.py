@@ -2,7 +2,7 @@
 
 import math
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from enum import StrEnum
 from pathlib import Path
@@ -136,7 +136,7 @@ def build_device_command(names: Sequence[str]) -> list[str]:
 
 
 @contextmanager
-def run_bmcs(rack: Rack, places: dict[str, Site], folder: Path) -> Iterator[None]:
+def run_bmcs(rack: Rack, places: Mapping[str, Site], folder: Path) -> Iterator[None]:
     """Run ipmi_sim for each node, at its place. `folder` is created, and must be visible there."""
     folder.mkdir()
     with ExitStack() as stack:

@@ -13,10 +13,10 @@ from standfast.cluster.replicas.replica_set import ReplicaRequest, ReplicaSet
 from standfast.cluster.replication.epoch import Epoch
 from standfast.cluster.replication.releases import encode_for_protocol
 from standfast.cluster.store.durable_store import Store
+from standfast.conf.fencing.drill_result import DrillResult
 from standfast.conf.model import Cluster, ClusterNode
 from standfast.fencing.device_trust import DeviceEvidence
 from standfast.fencing.domain import FenceDomain
-from standfast.fencing.drill_result import DrillResult
 from standfast.ids import BootId, Incarnation, NodeId, ServiceName
 from standfast.membership.quorum import Ballot, is_durable_majority
 from standfast.services.clones.notify_barrier import NotifyBarrier

@@ -24,12 +24,12 @@ from standfast.conf.edit import fence_edits
 from standfast.conf.edit.element_paths import get_display_name
 from standfast.conf.edit.fence_edits import FenceDeviceSpec
 from standfast.conf.edit.named_edits import list_nodes
+from standfast.conf.fencing.drill_result import can_be_drilled
 from standfast.conf.fencing.fence_agent_quirks import is_fabric_fencing
 from standfast.conf.redact import redact_document
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.values import read_integer
 from standfast.errors import ConfError
-from standfast.fencing.drill_result import can_be_drilled
 
 PROGRAM = "standfast fence device"
 _DEVICE = Argument("<device>", "The name of the device")

@@ -13,13 +13,13 @@ from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import METHOD_DRILLS, StoredRecord, decode_value, get_record
 from standfast.cluster.store.store_replication import write_record_if_changed
 from standfast.cluster.store.stored_text import encode_stored_text
-from standfast.conf.model import Cluster, ClusterNode, FenceMethod
-from standfast.fencing.drill_result import (
+from standfast.conf.fencing.drill_result import (
     DrillResult,
     can_be_drilled,
     compute_method_digest,
     list_tested_settings,
 )
+from standfast.conf.model import Cluster, ClusterNode, FenceMethod
 from standfast.ids import NodeId
 from standfast.wire.control.fencing import MethodReport, Proof
 from standfast.wire.protocol_versions import METHOD_DRILLS_SINCE

@@ -396,7 +396,7 @@ def _derive_node_work(state: ClusterState, member: Member) -> NodeWork:
         disk_version=state.config.config_version,
         epoch_kept=state.current_epoch,
         manager_stopped=member.manager_stopped,
-        endpoints=frozendict({name: results for name, results in member.endpoints.items() if is_copy(name)}),
+        endpoints={name: results for name, results in member.endpoints.items() if is_copy(name)},
     )
     return node_work.mark_services_probed(
         own_work, [r.name for r in state.services if r.is_allowed_on(member.nodeid)]

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator
 
 from msgspec.structs import replace
 
-from standfast.cluster.fencing.fence_lease import overlaps_every_quorum
+from standfast.cluster.fencing.lease_quorum import overlaps_every_quorum
 from standfast.cluster.state import ClusterState
 from standfast.conf.fencing.self_fencing import count_required_reads, find_plan, is_self_fencing
 from standfast.ids import NodeId

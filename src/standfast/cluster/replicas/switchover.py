@@ -85,7 +85,8 @@ def predict_switchover_loss(state: ClusterState, clone: ServiceName, source: str
     reports = state.replicas[clone].reports if clone in state.replicas else {}
     if source not in reports:
         return ""
-    primary, successor = reports[source].report, reports[target].report if target in reports else None
+    primary = reports[source].report
+    successor = reports[target].report if target is not None and target in reports else None
     if successor is not None and successor.state is ReplicaState.STREAMING:
         # It has not tried to copy a slot that was created a moment ago, and the switchover waits for that.
         known = {*successor.slots, *successor.missing_slots}

@@ -56,7 +56,9 @@ class SchedulerContextCache(Struct, frozen=True):
 
     config: Cluster
     situation: SchedulerContext
-    attribute_sources: tuple[Store, tuple[NodeAttribute, ...], dict[ServiceName, ReplicaSet]] | None = None
+    attribute_sources: tuple[Store, tuple[NodeAttribute, ...], frozendict[ServiceName, ReplicaSet]] | None = (
+        None
+    )
 
 
 class _IncrementalCounter:

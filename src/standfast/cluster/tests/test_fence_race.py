@@ -15,9 +15,9 @@ from standfast.cluster.fencing.fence_race_history import (
 from standfast.cluster.fencing.method_drills import record_drill_result
 from standfast.cluster.replication.initial_state import create_initial_state
 from standfast.cluster.state import ClusterState, Member, MemberStatus
+from standfast.conf.fencing.drill_result import DrillResult, compute_method_digest
 from standfast.conf.load import load
 from standfast.fencing.domain import FenceDomain, add_victim
-from standfast.fencing.drill_result import DrillResult, compute_method_digest
 from standfast.fencing.two_node_race import Connectivity, RaceAction, RaceHistory, RouterStatus
 from standfast.ids import BootId, Incarnation, NodeId
 from standfast.membership.quorum import Ballot

@@ -18,10 +18,10 @@ from standfast.cluster.fencing.method_drills import (
 from standfast.cluster.fencing.power_probe import plan_member_probe
 from standfast.cluster.forecast.fence_forecast import forecast_fencing
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
+from standfast.conf.fencing.drill_result import DrillResult, compute_method_digest
 from standfast.conf.fencing.fence_effects import DeviceKind, find_shared_failure
 from standfast.conf.model import FenceMethod, FenceStep
 from standfast.fencing.device_checks import CheckReport
-from standfast.fencing.drill_result import DrillResult, compute_method_digest
 from standfast.fencing.requested_fencing import Cut
 from standfast.wire.control.fencing import FencePath, Proof
 from standfast.wire.reasons import NO_REASON

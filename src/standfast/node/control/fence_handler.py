@@ -22,6 +22,7 @@ from standfast.cluster.state import (
     Outcome,
 )
 from standfast.cluster.storage.dlm_use import describe_recovery_obstacle
+from standfast.conf.fencing.drill_result import DrillResult
 from standfast.conf.fencing.self_fencing import is_self_fencing
 from standfast.conf.model import ClusterNode
 from standfast.fencing.device_trust import (
@@ -32,7 +33,6 @@ from standfast.fencing.device_trust import (
     list_wrong_machine_evidence,
     select_retested,
 )
-from standfast.fencing.drill_result import DrillResult
 from standfast.fencing.watchdog_wait import add_watchdog_arguments, is_being_fenced
 from standfast.ids import Incarnation, NodeId
 from standfast.node.control.control_socket import ReplyCallback

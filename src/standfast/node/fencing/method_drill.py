@@ -3,11 +3,11 @@
 from standfast.cluster.fencing.watchdog_proof import find_lease_step
 from standfast.cluster.replication.feature_level import Requirement, describe_unmet_requirement
 from standfast.cluster.state import ClusterState
+from standfast.conf.fencing.drill_result import DrillResult, can_be_drilled, compute_method_digest
 from standfast.conf.fencing.fence_effects import OffProof, get_fence_effect
 from standfast.conf.fencing.self_fencing import is_self_fencing
 from standfast.conf.model import ClusterNode, FenceMethod
 from standfast.fencing.device_trust import EvidenceKind
-from standfast.fencing.drill_result import DrillResult, can_be_drilled, compute_method_digest
 from standfast.fencing.record import shorten_agent_output
 from standfast.node.fencing.devices import FenceOperationResult
 from standfast.wire.control.fencing import Result
@@ -20,7 +20,8 @@ def explain_unavailable_method(state: ClusterState, node: ClusterNode, number: i
         return ""
     if not 0 < number < len(node.methods):
         return f"{node.name} has no fence method number {number + 1}; see: standfast fence device list"
-    return describe_unmet_requirement(Requirement(METHOD_DRILLS_SINCE, "a drill of a fallback method"), state)
+    requirement = Requirement(METHOD_DRILLS_SINCE, "a drill of a fallback method")
+    return str(describe_unmet_requirement(requirement, state))
 
 
 def asks_node_to_reset(node: ClusterNode, method: FenceMethod) -> bool:

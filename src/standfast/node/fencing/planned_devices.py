@@ -8,11 +8,11 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.state import ClusterState, MemberStatus
+from standfast.conf.fencing.drill_result import can_be_drilled, list_tested_settings
 from standfast.conf.fencing.fence_agent_quirks import WATCHDOG, agent_name
 from standfast.conf.fencing.fence_option_names import ADDRESS_KEYS, normalize_option_name
 from standfast.conf.fencing.self_fencing import is_self_fencing
 from standfast.conf.model import Cluster, ClusterNode, FenceStep
-from standfast.fencing.drill_result import can_be_drilled, list_tested_settings
 from standfast.fencing.metadata import AgentMetadata
 from standfast.ids import NodeId, ServiceName
 from standfast.node.fencing.device_checks import query_device
