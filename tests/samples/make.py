@@ -16,7 +16,7 @@ import venv
 import zlib
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 from tests.boot.core import NETWORK, boot_server
@@ -237,9 +237,13 @@ def write_archive(sample: Path, target: Path) -> None:
 
 def make_sample(version: str, commit: str, maker: type[SampleMaker] = SampleMaker) -> None:
     """Write the archive of a release into this directory."""
-    with tempfile.TemporaryDirectory(prefix="sf-sample-") as directory:
-        Path(directory).chmod(0o755)
-        programs = install_release(version, commit, Path(directory, "release"))
+    release = Path(
+        f"/tmp/standfast-{version}"
+    )  # the same on every machine, because stored command lines name it
+    release.mkdir(0o755)
+    with tempfile.TemporaryDirectory(prefix="sf-sample-") as directory, ExitStack() as cleanup:
+        cleanup.callback(shutil.rmtree, release)
+        programs = install_release(version, commit, release)
         with open_sample_lab() as machines:
             maker(programs, machines, Path(directory, "sample")).make()
         write_archive(Path(directory, "sample"), HERE / f"{version}.tar.xz")
