@@ -36,6 +36,8 @@ esac
 def _machines(tmp_path: Path) -> Iterator[tuple[BootedMachine, BootedMachine]]:
     """Two nodes of the previous release, with the service on one of them; the first one's daemon runs without a unit."""
     released = extract_release(PREVIOUS, tmp_path / "released")
+    project = released / "pyproject.toml"  # the machines have only this release's versions of the libraries
+    project.write_text(re.sub(r",<[0-9.]+", "", project.read_text()))
     with two_machines() as machines:
         for machine in machines:
             machine.install_system()
@@ -80,7 +82,10 @@ def test_service_continues_while_its_cluster_is_upgraded(
     type_in(node, upgrade)
     eventually(lambda: both_see(node.name), what="it is adopted")
     assert starts() == 1
-    assert [machine.unit("standfastd", "ActiveState") for machine in machines] == ["active", "active"]
+    eventually(
+        lambda: all(machine.unit("standfastd", "ActiveState") == "active" for machine in machines),
+        what="both daemons run as units",
+    )
 
     node.must("clusvcadm", "-r", "site", "-m", other.name)
     eventually(lambda: both_see(other.name), what="both see it there")
