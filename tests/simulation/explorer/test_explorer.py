@@ -65,6 +65,7 @@ LONG_SEARCHES = [
     "leases replicated fencing 3",
 ]
 REGRESSIONS = [
+    ("leases", "follower", "node-stop 1; node-stop 2"),
     ("two", "follower", "crash db; crash db"),
     ("two", "clone", "disable web; node-maintenance-on 2; isolate 1; fence 2"),
     ("two", "replicated", "disk-fails 1; relocate db"),

@@ -193,6 +193,11 @@ class ExploredWorld(StoryWorld):
         self.interruptions.append((machine, name))
         if machine.daemon.session.quorate is False or machine.daemon.session.evicted:
             self.inquorate.add(machine.nodeid)
+        elif self.leases and (state := machine.state):
+            # With leases, the services stop just before the departure that ends the quorum.
+            staying = sum(not member.leaving for member in state.members)
+            if staying < len(state.members) and 2 * staying <= state.ballot.expected:
+                self.inquorate.add(machine.nodeid)
         if name in (PRIMARY, machine.copy):
             machine.stalled_source = ""
             machine.order = ReplicaOrder(node=machine.name)
