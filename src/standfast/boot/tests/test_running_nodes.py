@@ -46,24 +46,24 @@ case "$*" in
   *"ccs_tool update"*) cat >in-force; test ! -e warnings || cat warnings >&2 ;;
   */versions*) cat in-force ;;
   *"systemctl reboot")
-    echo "$*" | grep -o 'root@[0-9.]*' >>rebooted
+    target=$(echo "$*" | grep -o 'root@[0-9.]*' | tee -a rebooted)
     test -e hangs || echo "boot$$ standfast.image=4" >running
-    test ! -e afterwards || cp afterwards status
+    cp "after-${{target#root@}}" status
     echo '[{{"image":4,"stages":[{{"word":"joined","at":1e12,"uptime_s":9}}]}}]' >{stages}/a
     test ! -e fails || sed -i s/joined/failed/ {stages}/a ;;
 esac
 """
 
 
-def status(online: str, state: str = "started") -> bytes:
-    """Return the status of a cluster with release 0.1.0, whose nodes are rebooted without a rollout."""
+def status(online: str, state: str = "started", *, managers: str = "c") -> bytes:
+    """Return a cluster's status. A node whose service manager is stopped is rebooted without a rollout."""
     member = Membership(state=NodeState.MEMBER, votes=1)
     nodes = tuple(
         NodeStatus(
             name=name,
             nodeid=number,
             online=name in online,
-            manager=name in online,
+            manager=name in online and name in managers,
             local=False,
             decides=number == 1,
             estranged=False,
@@ -73,7 +73,7 @@ def status(online: str, state: str = "started") -> bytes:
     )
     flags = dict.fromkeys(("joining", "leaving", "two_node", "dirty", "managing"), False)
     web = ServiceStatus(
-        name="service:web", state=state, owner="a", last_owner=None, restarts=0, transition_s=0
+        name="service:web", state=state, owner="c", last_owner=None, restarts=0, transition_s=0
     )
     return json.encode(
         Status(
@@ -100,6 +100,7 @@ def paths(tmp_path, monkeypatch):
         Path(folder).mkdir(parents=True)
     for one in NODES:
         Path(paths.machine_secrets_dir, one.name).write_text("secret")
+        (tmp_path / f"after-{one.address}").write_bytes(status("abc", managers=f"{one.name}c"))
     (tmp_path / "bin/ssh").write_text(SSH.format(home=tmp_path, stages=paths.boot_progress_dir))
     (tmp_path / "bin/ssh").chmod(0o755)
     (tmp_path / "running").write_text("first\nquiet standfast.image=3\n")
@@ -183,6 +184,7 @@ def test_a_failed_boot_or_a_wrong_image_ends_the_rollout(paths, tmp_path) -> Non
         roll_out(paths, replace(SITE, image=5), NODES, lines.append, 60)
     assert "a is in the cluster" in lines
     (tmp_path / "running").write_text("first\nquiet standfast.image=3\n")
+    (tmp_path / "status").write_bytes(status("abc"))
     (tmp_path / "fails").touch()
     with pytest.raises(StandfastError, match=r"a failed to boot\. Not rebooted: b, c"):
         roll_out(paths, SITE, NODES, print, 60)
@@ -207,13 +209,13 @@ def test_a_service_may_stop_with_its_only_node_unless_a_resource_objects() -> No
     ]
     plan = json.encode({"moves": moves, "objections": [{"service": "db", "text": "the only copy"}]}).decode()
     command = build_start_command(
-        json.decode(status("abc"), type=Status), ["a"], [f"Welcome\n{plan}\n", "?"], 60
+        json.decode(status("abc", managers="abc"), type=Status), ["a"], [f"Welcome\n{plan}\n", "?"], 60
     )
     assert command[5:] == ("--without=b,c", "--may-stop=log", "--limit=60")
 
 
 def test_a_service_that_has_failed_ends_the_rollout(paths, tmp_path) -> None:
-    (tmp_path / "afterwards").write_bytes(status("abc", "failed"))
+    (tmp_path / f"after-{NODES[0].address}").write_bytes(status("abc", "failed", managers="ac"))
     with pytest.raises(StandfastError, match=r"service:web is failed.* Not rebooted: b"):
         roll_out(paths, SITE, NODES[:2], print, 60)
     assert (tmp_path / "rebooted").read_text().split() == ["root@10.1.4.201"]

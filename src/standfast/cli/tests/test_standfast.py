@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
+from standfast.alerting.tests.assessment import assess_status
 from standfast.cli import standfast, version
 from standfast.cli.ledger import history
 from standfast.cli.ledger.query_context import QueryContext
@@ -86,7 +87,7 @@ def run_word(*argv: str) -> tuple[int, str, str]:
 
 def run_status(answer: Status, *argv: str) -> tuple[int, str]:
     out = io.StringIO()
-    line = encode_answer(answer)
+    line = encode_answer(assess_status(answer))
     screen = clustat.DisplayEnvironment(now_s=lambda: 1274770240)
     return status.main(argv, lambda _local: line, out, io.StringIO(), screen), out.getvalue()
 

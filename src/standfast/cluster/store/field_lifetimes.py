@@ -217,7 +217,6 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "AgentRun": _declare(_DISPLAY, "method step device agent action result said ms"),
     "Cut": _declare(_REQUEST, "nodeid incarnation by because drill method until_ms heard text runs"),
     "CheckReport": _declare(_REPORT, "by round version at_s joined_s paths evidence is_physical"),
-    "DrillResult": _declare(STORED, "digest cut_ms failure"),
     "DeviceEvidence": _declare(STORED, "nodeid device target kind text"),
     "FencePath": _declare(_REPORT, "victim method device agent proof text ms"),
     "DeviceFailure": _declare(_DISPLAY, "nodeid device times by at_s round said"),
@@ -241,7 +240,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         STORED, "id nodes command reboot unit without may_stop limit_s settle_s operator"
     ),
     "RolloutLine": _declare(STORED, "node text is_output"),
-    "Maintenance": _declare(STORED, "since_s purpose"),
+    "Maintenance": _declare(STORED, "since_s purpose leases"),
     "StoredRecord": _declare(STORED, "kind name version permanent temporary expired"),
     "RecordVersion": _declare(STORED, "epoch stamp"),
     "TokenBlock": _declare(_LOG, "number view_id store_index"),

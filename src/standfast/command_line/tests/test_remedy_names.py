@@ -24,7 +24,12 @@ EXEMPT_PATHS = {
         "wire/legacy/reasons.py node/control/caller_identity.py steps/takeover_files.py wire/steps/takeover_steps.py"
     ),
 }
-REPLICATED_PATHS = ("cluster/maintenance/", "conf/fencing/reservations.py", "wire/reasons.py")
+REPLICATED_PATHS = (
+    "cluster/maintenance/",
+    "conf/fencing/reservations.py",
+    "wire/control/maintenance.py",
+    "wire/reasons.py",
+)
 """Their texts cannot be reworded, and are displayed through `rename_commands`."""
 
 EXEMPT_PHRASES = {

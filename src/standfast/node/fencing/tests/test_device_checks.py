@@ -147,8 +147,8 @@ def test_check_yields_to_a_fencing_at_its_device_and_continues_afterwards(tmp_pa
         become(state)
 
     report = check(tmp_path, state, fencing)
-    assert [path.proof for path in report.paths] == [Proof.UNPROVEN, Proof.UNPROVEN]
-    assert plugs.asked.count("status 2") == 2
+    assert {(path.proof, path.text) for path in report.paths} == {(Proof.UNPROVEN, "")}
+    assert (plugs.asked.count("status 2"), plugs.asked.count("status 3")) == (2, 1)
 
 
 @pytest.mark.parametrize("fault", ["", "nameless"])
