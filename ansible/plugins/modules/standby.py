@@ -50,8 +50,7 @@ def main():
     name, verb = module.params["name"], "standby" if module.params["enabled"] else "unstandby"
     options = commands.build_options(module, can_wait=False, can_force=True)
     timeout = module.params["timeout"] if module.params["wait"] else 0
-    if timeout != commands.WAIT_ARGUMENTS["timeout"]["default"]:  # release 0.3.0 lacks the option
-        options.append(f"--timeout={timeout}")
+    options.append(f"--timeout={timeout}")
     result = commands.run_standfast(module, "node", verb, "--yes", *options, "--", name)
     commands.exit_with_change(module, result["changed"], f"{verb} {name}")
 

@@ -51,7 +51,7 @@ _NEWEST = f'cd {paths_under("").versions} && cat "$(ls [0-9]*{VERSION_SUFFIX} | 
 
 
 class NodeOffer(Struct, frozen=True):
-    """One line of `standfast boot follow-config`. Earlier releases send no decisions."""
+    """One line of `standfast boot follow-config`."""
 
     version: int
     text: str

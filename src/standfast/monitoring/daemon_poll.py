@@ -34,7 +34,7 @@ class PollResult(Struct, frozen=True, kw_only=True):
     took_s: float = 0.0  # until the status request succeeded or failed
     status: Status | None = None
     fencing: FenceReport | None = None
-    monitoring: Monitoring | None = None  # older daemons do not support this request
+    monitoring: Monitoring | None = None
     report: DaemonReport | None = None
 
 

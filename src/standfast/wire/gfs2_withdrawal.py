@@ -1,6 +1,3 @@
-"""The remedy for a GFS2 withdrawal.
-
-It is not in `wire.storage`, which a running daemon of protocol 3 has already loaded in its own version.
-"""
+"""The remedy for a GFS2 withdrawal."""
 
 WITHDRAWAL_REMEDY = "repair the cause that dmesg shows, then reset that node: standfast fence node NODE"

@@ -58,7 +58,7 @@ def main(args: Invocation, paths: BootPaths) -> int:
             pending = {make_receipt(document): root / RECEIPT_PATH}
             if decisions:
                 pending[make_decisions_receipt(decisions.records)] = root / DECISIONS_RECEIPT_PATH
-            # A boot server of an earlier release neither installs a receipt nor replies.
+            # A receipt marks a node as diskless, so only its boot may create the file.
             pending = {receipt: file for receipt, file in pending.items() if file.exists()}
         for receipt in [receipt for receipt in pending if receipt in received]:
             replace_file(pending.pop(receipt), receipt)

@@ -124,13 +124,8 @@ class ConfigurationManager:
         """Return a version (by default the active one) with passwords, for a draft; raises NodeError, RequestError."""
         document = await self._fetch_document(cluster, asker, version)
         if version not in {None, get_config_version(document)}:
-            # A node of an earlier release provides old versions only with masked passwords, which then keep their
-            # active values. The command also explains why a version is missing.
-            command = ("standfast", "config", "show", str(version))
-            out, err, status = await self._commands.run(cluster, command, asker, within_s=ANSWER_S)
-            if status:
-                raise ConflictError(err.strip(), code="config-changed")
-            document = parse_draft_text(out)
+            text = f"version {version} is not stored on the node; see: standfast config history"
+            raise ConflictError(text, code="config-changed")
         return EditedConfiguration(version=get_config_version(document), text=document.text)
 
     async def review(self, cluster: str, edited: EditedConfiguration, asker: Requester) -> Review:

@@ -217,7 +217,6 @@ def _hand_over_servers(
     """
     access, nodes, servers = context.access, plan.nodes, takeover.servers
     own, *replicas = nodes
-    # Nodes of earlier releases do not know this stage, and have no setup.
     prepared = [node for node in replicas if servers[node].setup != NodeSetup()]
 
     def run_on(names: Sequence[str], action: ReleaseAction) -> None:

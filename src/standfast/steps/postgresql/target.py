@@ -37,9 +37,7 @@ def check_target(server: PostgresqlServer, detached: NodeSetup | None) -> tuple[
     setup, problems = NodeSetup(patroni=patroni.inspect()), list[str]()
     is_used = has_entries(data, account)
     content = describe_existing_data(server, account) if is_used else ""
-    if (
-        content == _SAME_DATABASE and server.timeline
-    ):  # an earlier release has none, and would not keep the data
+    if content == _SAME_DATABASE:
         if not (problem := describe_unfit_standby(server, postmaster)) and postmaster:
             setup = inspect_setup(postmaster, patroni)
         elif detached and account.can_access(data / "standby.signal", "-f"):

@@ -61,7 +61,7 @@ class SlotChanges(Struct, frozen=True, kw_only=True):
 
 
 class PostgresqlServer(Struct, frozen=True, kw_only=True):
-    """A running primary. Earlier releases ignore the fields that have a default."""
+    """A running primary."""
 
     user: str
     bindir: str
@@ -96,7 +96,7 @@ class InspectPostgresql(Struct, frozen=True, tag="inspect-postgresql", forbid_un
 class CheckPostgresqlTarget(Struct, frozen=True, tag="check-postgresql", forbid_unknown_fields=True):
     """Check that this node can hold a copy of the server. `changed` means that it has an unused database to move aside.
 
-    Returns `postgresql` with this node's `setup`, except in earlier releases, which refuse an existing standby.
+    Returns `postgresql` with this node's `setup`.
     """
 
     server: PostgresqlServer
