@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from standfast.decoding import collapse_to_line
 from standfast.errors import RefusedError
 from standfast.linux.file_replacement import remove_file, replace_file, replace_symlink
+from standfast.linux.files import read_file
 from standfast.node.agents.executor import AgentExecutor
 from standfast.node.attributes import pacemaker_commands as commands
 from standfast.node.attributes.ban_expiry import BanExpiry
@@ -238,7 +239,7 @@ def _link_commands(directory: Path, launcher: Path) -> None:
     package = Path(commands.__file__).parent
     directory.mkdir(mode=0o755, exist_ok=True)
     replace_symlink(directory / ".python", sys.executable)
-    replace_file(directory / ".client", (package / "pacemaker_client.py").read_bytes(), mode=0o644)
+    replace_file(directory / ".client", read_file(package / "pacemaker_client.py"), mode=0o644)
     program = _copy_program(package / "bin/pacemaker-command", launcher)
     for name in commands.PROGRAMS:
         replace_symlink(directory / name, program)
@@ -247,8 +248,8 @@ def _link_commands(directory: Path, launcher: Path) -> None:
 def _copy_program(original: Path, copy: Path) -> Path:
     """Return an executable copy, or the original if the copy's file system is full or mounted noexec."""
     with suppress(OSError):
-        data = original.read_bytes()
-        if not copy.exists() or copy.read_bytes() != data:
+        data = read_file(original)
+        if not copy.exists() or read_file(copy) != data:
             replace_file(copy, data, mode=0o755)
         if os.access(copy, os.X_OK):
             return copy.absolute()
