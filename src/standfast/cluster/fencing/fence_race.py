@@ -22,6 +22,7 @@ from standfast.cluster.fencing.fence_race_history import (
 from standfast.cluster.fencing.method_drills import find_slowest_cut_ms
 from standfast.cluster.state import ClusterState
 from standfast.conf.build import PAIR_JOIN_S
+from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
 from standfast.conf.fencing.race import has_delay
 from standfast.fencing.domain import Victim
 from standfast.fencing.two_node_race import (
@@ -47,7 +48,8 @@ def decide_fence_race(
         return PEER_IS_OFF
     if isolation := describe_isolation(seen):
         return RaceDecision(RaceAction.STAND_BACK, isolation)
-    if has_just_started(memory, state, me, victim) and (seen.other_may_serve or memory.may_have_lost):
+    may_serve = seen.other_may_serve or memory.may_have_lost
+    if may_serve and has_just_started(memory, state, me, victim) and _has_device(state, victim.nodeid):
         return defer_after_start(state, victim, has_answered=seen.other_may_serve)
     if victim.incarnation is not None and victim.reason not in (ReasonCode.UNRESPONSIVE(), DAEMON_HUNG):
         return RaceDecision(RaceAction.FENCE, "has no race, because its peer was expelled or has no daemon")
@@ -72,3 +74,10 @@ def compute_head_start_ms(state: ClusterState) -> int:
     """Return how long the second node waits for the first, unless a fence device reports that one as off."""
     drilled_ms = max(find_slowest_cut_ms(state, node.nodeid) for node in state.config.nodes)
     return max(HEAD_START_MS, drilled_ms + DRILL_MARGIN_MS)
+
+
+def _has_device(state: ClusterState, nodeid: NodeId) -> bool:
+    """Return False if only an operator can fence a node. An attempt then switches nothing, and asks the operator."""
+    node = state.node(nodeid)
+    methods = () if node is None else node.methods
+    return any(agent_name(step.agent) not in MANUAL for method in methods for step in method.steps)

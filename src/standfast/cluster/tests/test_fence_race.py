@@ -34,7 +34,9 @@ UNRESPONSIVE = ReasonCode.UNRESPONSIVE()
 class Node:
     """One node of a pair, with its state and its race history."""
 
-    def __init__(self, me: NodeId, *, bmc: str = "", pdu: str = "", is_diskless: bool = False) -> None:
+    def __init__(
+        self, me: NodeId, *, bmc: str = "", pdu: str = "", is_diskless: bool = False, is_manual: bool = False
+    ) -> None:
         nodes = "".join(
             f"""<clusternode name="n{n}" nodeid="{n}"><fence>
             <method name="1"><device name="bmc" ip="10.0.0.{n}" {bmc}/></method>
@@ -44,6 +46,8 @@ class Node:
         text = f"""<cluster name="c" config_version="1"><clusternodes>{nodes}</clusternodes>
             <cman two_node="1" expected_votes="1"/><fencedevices><fencedevice name="bmc" agent="fence_ipmilan"/>
             <fencedevice name="pdu" agent="fence_apc"/></fencedevices></cluster>"""
+        if is_manual:
+            text = text.replace("fence_ipmilan", "fence_manual").replace("fence_apc", "fence_manual")
         config = load("cluster.conf", text.encode()).cluster
         ballot = Ballot(table=build_vote_table(config))
         self.state = create_initial_state(
@@ -122,6 +126,11 @@ class Node:
 )
 def test_split_is_decided_by_connectivity_and_then_by_priority(seen, waits_ms) -> None:
     assert [Node(me).meet().lose_peer().wait_ms(seen) for me in (FIRST, SECOND)] == waits_ms
+
+
+def test_node_that_has_just_started_defers_only_if_a_device_could_fence_its_peer() -> None:
+    assert Node(FIRST).wait_ms(SERVING) is DEFERS
+    assert Node(FIRST, is_manual=True).wait_ms(SERVING) == 0
 
 
 def test_delay_replaces_the_head_start_only_in_a_first_method() -> None:
