@@ -13,7 +13,7 @@ from tests.processes.agents.shared_disk_pair import FIRST, SECOND, START_S_MAX, 
 from tests.support.lab_logs import report_lab_logs
 from tests.support.waiting import eventually
 
-from standfast.lab.client_protocol import DaemonAction
+from standfast.lab.client_protocol import DaemonAction, PowerState
 from standfast.lab.cluster import Lab, LabOptions
 
 # A host_uuid for each host: those of the machine would be the same, and a guest does not migrate to its own host.
@@ -102,7 +102,9 @@ class Hosts(Shelter):
 
         seen = self.boots(guest) if len(self.boots(guest)) == boots else [0]
         eventually(is_counting, within_s=START_S_MAX)
-        names = {on: self.command(on, "virsh", "list", "--name").stdout.split() for on in (FIRST, SECOND)}
+        machines = self.lab.status().machines
+        powered = [m.name for m in machines if m.name in (FIRST, SECOND) and m.power is PowerState.ON]
+        names = {on: self.command(on, "virsh", "list", "--name").stdout.split() for on in powered}
         running = [on for on in names if guest in names[on]]
         assert len(running) == 1, f"{guest} runs on {running}"
         return running[0]
