@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from standfast.alerting.tests.assessment import assess_status
 from standfast.console.api.metrics import render_metrics
 from standfast.console.cluster_view import build_cluster_status_view
 from standfast.console.status_source import NodeObservation
@@ -104,8 +105,8 @@ def test_services_are_unknown_without_quorum() -> None:
 def test_every_series_of_the_console_is_the_same_on_a_node() -> None:
     seen = look(*SERVICES, joined=(1, None))
     report = NodeReport(
-        nodename="vapp1", cluster="votus", config_version=7, daemon=Daemon.RUNNING, status=seen.status,
-        time_ms=START_MS,
+        nodename="vapp1", cluster="votus", config_version=7, daemon=Daemon.RUNNING,
+        status=assess_status(seen.status), time_ms=START_MS,
     )  # fmt: skip
     heard = [NodeObservation(name="vapp1", report=report, heard_ms=START_MS), NodeObservation(name="vapp2")]
     consoles = figures(render_metrics([build_cluster_status_view("id", "votus", heard, None, START_MS)]))
