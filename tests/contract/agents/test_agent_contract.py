@@ -23,7 +23,7 @@ def program(
         [
             sys.executable,
             "-m",
-            f"standfast.agents.{name}" if name in FENCE_AGENTS else get_agent_module(name),
+            f"standfast.agents.{name}" if name.startswith("fence_") else get_agent_module(name),
             *words,
         ],
         env=env or {},
