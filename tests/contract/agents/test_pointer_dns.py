@@ -58,9 +58,7 @@ class NameServer:
             PREFIX_VARIABLE: str(self._directory),
             "OCF_RESOURCE_INSTANCE": label,
         }
-        done = self._namespace.agent(
-            "network.pointer", "start", **self.build_parameters(label, target), **variables
-        )
+        done = self._namespace.agent("pointer", "start", **self.build_parameters(label, target), **variables)
         assert done.returncode == 0, done.stdout + done.stderr
         return find_resource_state(done.stdout)
 
