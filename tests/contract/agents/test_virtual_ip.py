@@ -176,7 +176,9 @@ def test_addresses_that_an_earlier_release_started_are_recognised_and_stopped(
     source = extract_release(protocol, tmp_path / "release", "src") / "src"
     link.node.ip("address", "add", "10.5.0.1/24", "dev", "lo")
     for address in (VIP, VIP6, "10.5.0.150"):
-        succeed(link.node, "start", address=address, PYTHONPATH=str(source))
+        env = {"OCF_RESKEY_address": address, "PYTHONPATH": str(source)}
+        started = link.node.run(sys.executable, "-m", "standfast.agents.ip", "start", env=env)
+        assert started.returncode == 0, started
         succeed(link.node, "status", "stop", address=address, STANDFAST_PRECAUTION="1")
         assert locate(link.node, address) == []
 
