@@ -60,7 +60,7 @@ def test_devices_are_only_queried_and_each_defect_is_named(conf: Path) -> None:
 
 def test_node_may_be_declared_off(conf: Path) -> None:
     result = run_test(conf, "--node", "vapp3", "--may-be-off")
-    assert (result.returncode, result.stdout.split(": ")[:3]) == (0, ["vapp3", "pdu", "unproven"])
+    assert (result.returncode, result.stdout) == (0, "vapp3: pdu: unproven\n")
 
 
 def test_agent_without_metadata_is_not_run_because_it_might_fence(conf: Path) -> None:
