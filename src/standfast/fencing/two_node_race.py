@@ -66,10 +66,22 @@ class RaceAction(StrEnum):
     STAND_BACK = "stand back"
 
 
+class Turn(Struct, frozen=True):
+    """The times at which a node may begin to fence: `offset_ms` into each `period_ms` of the wall clock."""
+
+    period_ms: int
+    offset_ms: int
+
+    def compute_wait_ms(self, wall_ms: int) -> int:
+        """Return the time from `wall_ms` until the next turn."""
+        return (self.offset_ms - wall_ms) % self.period_ms
+
+
 class RaceDecision(Struct, frozen=True):
     """The action chosen in a fence race and its reason, phrased to follow the node's name in a sentence.
 
-    `head_start_ms` is the time in which the peer may fence first. `remedy` ends a deferral.
+    `head_start_ms` is the time in which the peer may fence first, and the node then waits for its `turn`.
+    `remedy` ends a deferral.
     """
 
     stance: RaceAction
@@ -77,6 +89,7 @@ class RaceDecision(Struct, frozen=True):
     head_start_ms: int = 0
     remedy: Remedy | None = None
     deferral: str = ""  # as in `Victim`
+    turn: Turn | None = None
 
     @property
     def command(self) -> str:

@@ -6,6 +6,9 @@ Why it holds:
 
 1. Both nodes derive the priority from the last state that they shared. The second waits longer than the first one's
    device takes to cut the power, so it is off before it has sent a command.
+   Only one of them may have learned of a start or stop. A node whose priority depends on one that is in progress
+   therefore waits longer than any other node, and by its node ID.
+   Nodes that start apart share neither a state nor a starting time, so they take turns by their wall clocks.
 2. A node that has just started does not fence a peer that shows signs of serving.
 3. Such a peer can also be silent, if the broken link is the only path to it. The loser has therefore stored, before it
    lost power, that a race was open (fence_race_history.py). A node that cannot store that assumes it.
@@ -16,7 +19,6 @@ See docs/dev/decisions/fence-races.md for the alternatives and the costs.
 from standfast.cluster.fencing.fence_deferral import defer_after_start
 from standfast.cluster.fencing.fence_race_history import (
     FenceRaceHistories,
-    has_fence_priority,
     has_just_started,
 )
 from standfast.cluster.fencing.method_drills import find_slowest_cut_ms
@@ -30,6 +32,7 @@ from standfast.fencing.two_node_race import (
     Connectivity,
     RaceAction,
     RaceDecision,
+    Turn,
     describe_isolation,
 )
 from standfast.ids import NodeId
@@ -60,13 +63,17 @@ def decide_fence_race(
         return RaceDecision(
             RaceAction.FENCE, "gives its older peer a head start", wait_ms + OLDER_PEER_WAIT_MS
         )
-    is_first = memory.now.preferred
-    if is_first is None:
-        is_first = has_fence_priority(state, me, victim.nodeid)
+    rank = int(me > victim.nodeid)
+    is_first = rank == 0 if memory.now.preferred is None else memory.now.preferred
+    if victim.incarnation is None:
+        turn = Turn(3 * wait_ms, rank * 3 * wait_ms // 2)
+        # The head start decides between machines that boot together, even if their clocks are wrong.
+        wait_ms += 1000 * min(PAIR_JOIN_S, state.config.fence_daemon.post_join_delay_s or 0)
+        return RaceDecision(RaceAction.FENCE, "waits for its turn", 0 if is_first else wait_ms, turn=turn)
+    if memory.is_priority_changing:
+        return RaceDecision(RaceAction.FENCE, "cannot tell which node is preferred", (2 + rank) * wait_ms)
     if is_first:
         return RaceDecision(RaceAction.FENCE, "fences first")
-    if victim.incarnation is None:  # no common event began this race, and the peer may have booted later
-        wait_ms += 1000 * min(PAIR_JOIN_S, state.config.fence_daemon.post_join_delay_s or 0)
     return RaceDecision(RaceAction.FENCE, "gives its peer a head start", wait_ms)
 
 

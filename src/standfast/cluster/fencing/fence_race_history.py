@@ -1,6 +1,7 @@
 """The fence race history that each of two nodes keeps across a power loss, to prevent an endless fencing loop."""
 
 from collections import Counter
+from collections.abc import Collection
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -10,7 +11,8 @@ from standfast.cluster.state import ClusterState
 from standfast.conf.instances import is_copy, is_primary
 from standfast.fencing.domain import Victim
 from standfast.fencing.two_node_race import RaceHistory, wins_tiebreak
-from standfast.ids import NodeId
+from standfast.ids import NodeId, ServiceName
+from standfast.services.state.record import ServiceState
 from standfast.wire.protocol_versions import HEAD_START_SINCE
 
 
@@ -20,6 +22,7 @@ class FenceRaceHistories(Struct, frozen=True):
     now: RaceHistory = RaceHistory()
     may_have_lost: bool = False  # a race was open when this daemon started, and it has not met its peer since
     is_peer_older: bool = False  # when last seen, the peer ran a release without the fixed head start
+    is_priority_changing: bool = False  # it was when this node lost its peer, which may have seen another
 
 
 def resume_history(stored: RaceHistory, *, is_diskless: bool) -> FenceRaceHistories:
@@ -59,7 +62,10 @@ def update_fence_race_history(
     if memory.now.tries:
         return memory
     preferred = None if victim.incarnation is None else has_fence_priority(state, me, other)
-    return replace(memory, now=replace(cleared, tries=1, preferred=preferred))
+    is_changing = _has_priority_at_best(state, me, other) and _has_priority_at_best(state, other, me)
+    return replace(
+        memory, now=replace(cleared, tries=1, preferred=preferred), is_priority_changing=is_changing
+    )
 
 
 def record_clean_shutdown(memory: FenceRaceHistories, state: ClusterState | None) -> FenceRaceHistories:
@@ -83,9 +89,24 @@ def record_responding_router(memory: FenceRaceHistories, router: str) -> FenceRa
 
 def has_fence_priority(state: ClusterState, me: NodeId, other: NodeId) -> bool:
     """Return True if this node has priority in a fence race. Primaries count first, then services, and copies not at all."""
-    owned = Counter(r.owner for r in state.services if r.owner is not None and is_primary(r.name))
+    return _outranks(me, other, [(r.name, r.owner) for r in state.services if r.owner is not None])
+
+
+def _has_priority_at_best(state: ClusterState, me: NodeId, other: NodeId) -> bool:
+    """Return True if this node has priority when it gets each migrating guest, and the other only its started services."""
+    owners = [
+        (r.name, me if r.state is ServiceState.MIGRATING else r.owner)
+        for r in state.services
+        if r.owner is not None
+        and (r.owner == me or r.state in {ServiceState.STARTED, ServiceState.MIGRATING})
+    ]
+    return _outranks(me, other, owners)
+
+
+def _outranks(me: NodeId, other: NodeId, owners: Collection[tuple[ServiceName, NodeId]]) -> bool:
+    owned = Counter(owner for name, owner in owners if is_primary(name))
     if owned[me] == owned[other]:
-        owned = Counter(r.owner for r in state.services if r.owner is not None and not is_copy(r.name))
+        owned = Counter(owner for name, owner in owners if not is_copy(name))
     return wins_tiebreak(me, other, owned)
 
 

@@ -22,6 +22,7 @@ from standfast.fencing.two_node_race import Connectivity, RaceAction, RaceHistor
 from standfast.ids import BootId, Incarnation, NodeId
 from standfast.membership.quorum import Ballot
 from standfast.membership.votes import build_vote_table
+from standfast.services.state.record import ServiceRecord, ServiceState
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 FIRST, SECOND = NodeId(1), NodeId(2)
@@ -72,6 +73,12 @@ class Node:
 
     def lose_peer(self, reason: Reason = UNRESPONSIVE) -> Node:
         return self._miss_peer(Incarnation("lost"), reason)
+
+    def run(self, state: ServiceState, owner: NodeId) -> Node:
+        self.state = replace(
+            self.state, services=(ServiceRecord(name="service:web", state=state, owner=owner),)
+        )
+        return self
 
     def win(self) -> Node:
         return self._change(FenceDomain(), self._member(self.me))
@@ -202,3 +209,27 @@ def test_status_repeats_the_deferral_of_a_node_that_has_just_started(seen: Conne
     victim = replace(node.state.fence.victims[0], deferral=decision.deferral)
     assert find_reported_deferral(node.state, victim) == decision
     assert decision.command == "standfast fence node n2"
+
+
+def test_nodes_that_start_apart_take_turns_by_the_clock() -> None:
+    turns = [Node(me).decide(ROUTED).turn for me in (FIRST, SECOND)]
+    assert [turn.compute_wait_ms(61_000) for turn in turns] == [29_000, 14_000]
+    assert Node(FIRST).meet().lose_peer().decide(ROUTED).turn is None
+
+
+def test_services_that_nodes_have_started_apart_give_no_priority() -> None:
+    assert Node(SECOND).run(ServiceState.STARTED, SECOND).wait_ms() == 55_000
+
+
+@pytest.mark.parametrize(
+    ("state", "owner", "waits_ms"),
+    [
+        (ServiceState.STARTED, SECOND, [10_000, 0]),
+        (ServiceState.STARTING, SECOND, [20_000, 30_000]),
+        (ServiceState.STOPPING, SECOND, [20_000, 30_000]),
+        (ServiceState.MIGRATING, FIRST, [20_000, 30_000]),
+        (ServiceState.STOPPING, FIRST, [0, 10_000]),  # it also wins the tie that follows
+    ],
+)
+def test_priority_that_is_changing_makes_both_nodes_wait(state, owner, waits_ms) -> None:
+    assert [Node(me).run(state, owner).meet().lose_peer().wait_ms() for me in (FIRST, SECOND)] == waits_ms

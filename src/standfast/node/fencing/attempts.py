@@ -148,7 +148,8 @@ class FenceAttemptRunner:
         )
         if listening is None or verdict is PEER_IS_OFF:  # a node that is off cannot rejoin
             return await fence()
-        listening.grant_head_start(0 if verdict is None else verdict.head_start_ms)
+        if verdict is not None:
+            listening.grant_head_start(verdict)
         return await fence(listen=listening.wait_for_rejoin)
 
     def _get_victim_context(self, attempt: AttemptId) -> tuple[PeerRejoinWait | None, LoggedDeviceResults]:

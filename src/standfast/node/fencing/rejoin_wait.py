@@ -5,6 +5,7 @@ therefore queried for its status first, which switches nothing.
 """
 
 import asyncio
+import time
 
 from standfast.cluster.state import ClusterState
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
@@ -13,7 +14,7 @@ from standfast.conf.model import Cluster
 from standfast.fencing.method import DeviceTask
 from standfast.fencing.method_execution import IS_OFF, IS_ON, STATUS, DeviceResponse
 from standfast.fencing.rejoin_wait import compute_pre_fence_wait_s, estimate_reachable_since
-from standfast.fencing.two_node_race import RECORD_MS
+from standfast.fencing.two_node_race import RECORD_MS, RaceDecision, Turn
 from standfast.ids import NodeId
 from standfast.node.agreed_timers import get_effective_config
 from standfast.node.fencing.devices import FenceDeviceController
@@ -31,6 +32,7 @@ class PeerRejoinWait:
         self._loop = asyncio.get_running_loop()
         self._recorded_at = self._loop.time() + RECORD_MS / 1000
         self._head_start_s = 0.0
+        self._turn: Turn | None = None
         self._at_first = 0.0 if was_heard else None
         self._open_since: dict[str, float | None] = {}  # by device; None: it did not answer
 
@@ -39,9 +41,10 @@ class PeerRejoinWait:
         self._at_first = None
         self._open_since.clear()
 
-    def grant_head_start(self, head_start_ms: int) -> None:
-        """Give the victim this long to fence this node, before the next attempt switches anything."""
-        self._head_start_s = head_start_ms / 1000
+    def grant_head_start(self, decision: RaceDecision) -> None:
+        """Give the victim the decided time to fence this node, before the next attempt switches anything."""
+        self._head_start_s = decision.head_start_ms / 1000
+        self._turn = decision.turn
 
     async def wait_for_rejoin(
         self, cuts: tuple[DeviceTask, ...], victim: str, cancel: asyncio.Future[None]
@@ -69,13 +72,15 @@ class PeerRejoinWait:
         rejoined_at = opened_at + compute_pre_fence_wait_s(self._token_ms)
         until = max(rejoined_at, self._recorded_at, self._loop.time()) + self._head_start_s
         self._head_start_s = 0.0  # the peer stays ahead if both go on to their next method
-        await self._wait_while_powered(tasks, victim, until, cancel)
+        if await self._wait_while_powered(tasks, victim, until, cancel) and self._turn is not None:
+            until = self._loop.time() + self._turn.compute_wait_ms(int(time.time() * 1000)) / 1000
+            await self._wait_while_powered(tasks, victim, until, cancel)
         return None
 
     async def _wait_while_powered(
         self, tasks: list[DeviceTask], victim: str, until: float, cancel: asyncio.Future[None]
-    ) -> None:
-        """Wait until that time, or until the victim is off.
+    ) -> bool:
+        """Wait until that time and return True, or return False as soon as the victim is off.
 
         A device with plugs is not asked again: it may allow only one session, which the peer needs to fence this node.
         """
@@ -83,8 +88,9 @@ class PeerRejoinWait:
         while may_ask and not cancel.done() and self._loop.time() + 2 * POLL_S < until:
             await asyncio.wait((cancel,), timeout=POLL_S)
             if {(await self._query(task, victim, cancel)).exit_code for task in tasks} == {IS_OFF}:
-                return
+                return False
         await asyncio.wait((cancel,), timeout=max(0.0, until - self._loop.time()))
+        return True
 
     async def _query(self, task: DeviceTask, victim: str, cancel: asyncio.Future[None]) -> DeviceResponse:
         """Ask a device for the victim's power status, if it can report one."""

@@ -130,6 +130,8 @@ class FenceRaces:
             if not was_heard or (daemon.incarnation, attempt[:2]) in self._stood_back:
                 wait_ms = int(compute_pre_fence_wait_s(TOKEN_MS) * 1_000)
             wait_ms = max(wait_ms, two_node_race.RECORD_MS) + verdict.head_start_ms
+            if verdict.turn is not None:
+                wait_ms += verdict.turn.compute_wait_ms(self._time.now_ms + wait_ms)
         self._continue_later(
             wait_ms, machine, daemon, attempt, lambda: self._fencing.begin(machine, daemon, attempt, victim)
         )
