@@ -67,21 +67,25 @@ class RaceAction(StrEnum):
 
 
 class Turn(Struct, frozen=True):
-    """The times at which a node may begin to fence: `offset_ms` into each `period_ms` of the wall clock."""
+    """The times at which a node may fence if it cannot rely on a head start: at `first_ms`, and after each `period_ms`.
 
+    They count from the loss of the peer, or by the wall clock if the nodes have not met. `is_required` means that
+    the node must wait for its turn even if its first method answers at once.
+    """
+
+    first_ms: int
     period_ms: int
-    offset_ms: int
+    is_required: bool = False
 
-    def compute_wait_ms(self, wall_ms: int) -> int:
-        """Return the time from `wall_ms` until the next turn."""
-        return (self.offset_ms - wall_ms) % self.period_ms
+    def compute_wait_ms(self, now_ms: int) -> int:
+        """Return the time from `now_ms` until the next turn."""
+        return max(self.first_ms - now_ms, (self.first_ms - now_ms) % self.period_ms)
 
 
 class RaceDecision(Struct, frozen=True):
     """The action chosen in a fence race and its reason, phrased to follow the node's name in a sentence.
 
-    `head_start_ms` is the time in which the peer may fence first, and the node then waits for its `turn`.
-    `remedy` ends a deferral.
+    `head_start_ms` is the time in which the peer may fence first. `remedy` ends a deferral.
     """
 
     stance: RaceAction

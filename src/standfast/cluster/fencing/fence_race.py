@@ -6,15 +6,16 @@ Why it holds:
 
 1. Both nodes derive the priority from the last state that they shared. The second waits longer than the first one's
    device takes to cut the power, so it is off before it has sent a command.
-   Only one of them may have learned of a start or stop. A node whose priority depends on one that is in progress
-   therefore waits longer than any other node, and by its node ID.
-   Nodes that start apart share neither a state nor a starting time, so they take turns by their wall clocks.
+   A node that cannot rely on that waits for its turn, which is never the peer's: it is late, or has started alone, or
+   its priority depends on a start or stop in progress, of which only one node may have learned.
 2. A node that has just started does not fence a peer that shows signs of serving.
 3. Such a peer can also be silent, if the broken link is the only path to it. The loser has therefore stored, before it
    lost power, that a race was open (fence_race_history.py). A node that cannot store that assumes it.
 
 See docs/dev/decisions/fence-races.md for the alternatives and the costs.
 """
+
+from functools import partial
 
 from standfast.cluster.fencing.fence_deferral import defer_after_start
 from standfast.cluster.fencing.fence_race_history import (
@@ -25,7 +26,7 @@ from standfast.cluster.fencing.method_drills import find_slowest_cut_ms
 from standfast.cluster.state import ClusterState
 from standfast.conf.build import PAIR_JOIN_S
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
-from standfast.conf.fencing.race import has_delay
+from standfast.conf.fencing.race import compute_node_delay_ms, has_delay
 from standfast.fencing.domain import Victim
 from standfast.fencing.two_node_race import (
     PEER_IS_OFF,
@@ -56,31 +57,46 @@ def decide_fence_race(
         return defer_after_start(state, victim, has_answered=seen.other_may_serve)
     if victim.incarnation is not None and victim.reason not in (ReasonCode.UNRESPONSIVE(), DAEMON_HUNG):
         return RaceDecision(RaceAction.FENCE, "has no race, because its peer was expelled or has no daemon")
-    if has_delay(state.config.nodes):
-        return RaceDecision(RaceAction.FENCE, "leaves the race to the configured delay")
     wait_ms = compute_head_start_ms(state)
+    delays_ms = {node.nodeid: compute_node_delay_ms(node) for node in state.config.nodes}
+    create_turn = partial(_create_turn, wait_ms, max(delays_ms.values()))
+    has_lower_id = me < victim.nodeid
+    if has_delay(state.config.nodes):
+        is_protected = delays_ms[me] > delays_ms[victim.nodeid]
+        turn = create_turn(is_first=is_protected, is_required=victim.incarnation is None)
+        return RaceDecision(
+            RaceAction.FENCE,
+            "leaves the race to the configured delay",
+            turn=turn if any(delays_ms.values()) else None,
+        )
     if memory.is_peer_older:  # it would not wait long enough for this node
         return RaceDecision(
             RaceAction.FENCE, "gives its older peer a head start", wait_ms + OLDER_PEER_WAIT_MS
         )
-    rank = int(me > victim.nodeid)
-    is_first = rank == 0 if memory.now.preferred is None else memory.now.preferred
+    is_first = has_lower_id if memory.now.preferred is None else memory.now.preferred
+    turn = create_turn(is_first=has_lower_id, is_required=True)
     if victim.incarnation is None:
-        turn = Turn(3 * wait_ms, rank * 3 * wait_ms // 2)
         # The head start decides between machines that boot together, even if their clocks are wrong.
         wait_ms += 1000 * min(PAIR_JOIN_S, state.config.fence_daemon.post_join_delay_s or 0)
         return RaceDecision(RaceAction.FENCE, "waits for its turn", 0 if is_first else wait_ms, turn=turn)
     if memory.is_priority_changing:
-        return RaceDecision(RaceAction.FENCE, "cannot tell which node is preferred", (2 + rank) * wait_ms)
+        return RaceDecision(RaceAction.FENCE, "cannot tell which node is preferred", turn=turn)
+    turn = create_turn(is_first=is_first, is_required=False)
     if is_first:
-        return RaceDecision(RaceAction.FENCE, "fences first")
-    return RaceDecision(RaceAction.FENCE, "gives its peer a head start", wait_ms)
+        return RaceDecision(RaceAction.FENCE, "fences first", turn=turn)
+    return RaceDecision(RaceAction.FENCE, "gives its peer a head start", wait_ms, turn=turn)
 
 
 def compute_head_start_ms(state: ClusterState) -> int:
     """Return how long the second node waits for the first, unless a fence device reports that one as off."""
     drilled_ms = max(find_slowest_cut_ms(state, node.nodeid) for node in state.config.nodes)
     return max(HEAD_START_MS, drilled_ms + DRILL_MARGIN_MS)
+
+
+def _create_turn(head_start_ms: int, delay_ms: int, *, is_first: bool, is_required: bool) -> Turn:
+    """Return a node's turns. They alternate with the peer's, and begin when a fencing after the head start has ended."""
+    gap_ms = 3 * head_start_ms // 2
+    return Turn(max(head_start_ms, delay_ms) + gap_ms * (1 if is_first else 2), 2 * gap_ms, is_required)
 
 
 def _has_device(state: ClusterState, nodeid: NodeId) -> bool:

@@ -18,7 +18,7 @@ from standfast.cluster.state import ClusterState, Member, MemberStatus
 from standfast.conf.fencing.drill_result import DrillResult, compute_method_digest
 from standfast.conf.load import load
 from standfast.fencing.domain import FenceDomain, add_victim
-from standfast.fencing.two_node_race import Connectivity, RaceAction, RaceHistory, RouterStatus
+from standfast.fencing.two_node_race import Connectivity, RaceAction, RaceHistory, RouterStatus, Turn
 from standfast.ids import BootId, Incarnation, NodeId
 from standfast.membership.quorum import Ballot
 from standfast.membership.votes import build_vote_table
@@ -36,11 +36,17 @@ class Node:
     """One node of a pair, with its state and its race history."""
 
     def __init__(
-        self, me: NodeId, *, bmc: str = "", pdu: str = "", is_diskless: bool = False, is_manual: bool = False
+        self,
+        me: NodeId,
+        *,
+        bmc: tuple[str, str] = ("", ""),
+        pdu: str = "",
+        is_diskless: bool = False,
+        is_manual: bool = False,
     ) -> None:
         nodes = "".join(
             f"""<clusternode name="n{n}" nodeid="{n}"><fence>
-            <method name="1"><device name="bmc" ip="10.0.0.{n}" {bmc}/></method>
+            <method name="1"><device name="bmc" ip="10.0.0.{n}" {bmc[n - 1]}/></method>
             <method name="2"><device name="pdu" plug="{n}" {pdu}/></method></fence></clusternode>"""
             for n in (FIRST, SECOND)
         )
@@ -93,6 +99,8 @@ class Node:
 
     def wait_ms(self, seen: Connectivity = ROUTED) -> int | None:
         decision = self.decide(seen)
+        if decision.turn and decision.turn.is_required and self.state.fence.victims[0].incarnation:
+            return decision.turn.compute_wait_ms(0)
         return DEFERS if decision.stance is RaceAction.STAND_BACK else decision.head_start_ms
 
     def _miss_peer(self, incarnation: Incarnation | None, reason: Reason = NO_REASON) -> Node:
@@ -141,8 +149,21 @@ def test_node_that_has_just_started_defers_only_if_a_device_could_fence_its_peer
 
 
 def test_delay_replaces_the_head_start_only_in_a_first_method() -> None:
-    assert Node(SECOND, bmc='delay="15"').meet().lose_peer().wait_ms() == 0
+    assert Node(SECOND, bmc=('delay="15"', "")).meet().lose_peer().wait_ms() == 0
+    assert Node(SECOND, bmc=('delay="0"', 'delay="0"')).meet().lose_peer().wait_ms() == 0
     assert Node(SECOND, pdu='delay="15"').meet().lose_peer().wait_ms() == 10_000
+
+
+def test_same_delay_on_both_nodes_leaves_the_head_start() -> None:
+    assert Node(SECOND, bmc=('delay="5"', 'delay="5"')).meet().lose_peer().wait_ms() == 10_000
+
+
+@pytest.mark.parametrize(
+    ("bmc", "firsts_ms"), [(("", ""), [25_000, 40_000]), (("", 'delay="20"'), [50_000, 35_000])]
+)
+def test_late_nodes_take_turns_after_a_punctual_fencing_has_ended(bmc, firsts_ms) -> None:
+    turns = [Node(me, bmc=bmc).meet().lose_peer().decide(ROUTED).turn for me in (FIRST, SECOND)]
+    assert turns == [Turn(first_ms, 30_000) for first_ms in firsts_ms]
 
 
 @pytest.mark.parametrize(("cut_ms", "wait_ms"), [(500, 10_000), (8_000, 10_000), (14_000, 16_000)])
@@ -213,8 +234,8 @@ def test_status_repeats_the_deferral_of_a_node_that_has_just_started(seen: Conne
 
 def test_nodes_that_start_apart_take_turns_by_the_clock() -> None:
     turns = [Node(me).decide(ROUTED).turn for me in (FIRST, SECOND)]
-    assert [turn.compute_wait_ms(61_000) for turn in turns] == [29_000, 14_000]
-    assert Node(FIRST).meet().lose_peer().decide(ROUTED).turn is None
+    assert [turn.compute_wait_ms(61_000) for turn in turns] == [24_000, 9_000]
+    assert all(turn.is_required for turn in turns)
 
 
 def test_services_that_nodes_have_started_apart_give_no_priority() -> None:
@@ -225,9 +246,9 @@ def test_services_that_nodes_have_started_apart_give_no_priority() -> None:
     ("state", "owner", "waits_ms"),
     [
         (ServiceState.STARTED, SECOND, [10_000, 0]),
-        (ServiceState.STARTING, SECOND, [20_000, 30_000]),
-        (ServiceState.STOPPING, SECOND, [20_000, 30_000]),
-        (ServiceState.MIGRATING, FIRST, [20_000, 30_000]),
+        (ServiceState.STARTING, SECOND, [25_000, 40_000]),
+        (ServiceState.STOPPING, SECOND, [25_000, 40_000]),
+        (ServiceState.MIGRATING, FIRST, [25_000, 40_000]),
         (ServiceState.STOPPING, FIRST, [0, 10_000]),  # it also wins the tie that follows
     ],
 )

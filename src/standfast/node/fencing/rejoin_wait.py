@@ -10,10 +10,11 @@ import time
 from standfast.cluster.state import ClusterState
 from standfast.conf.fencing.fence_agent_quirks import MANUAL, agent_name
 from standfast.conf.fencing.fence_option_names import PLUG_KEYS, normalize_option_name
+from standfast.conf.fencing.race import compute_delay_ms
 from standfast.conf.model import Cluster
 from standfast.fencing.method import DeviceTask
 from standfast.fencing.method_execution import IS_OFF, IS_ON, STATUS, DeviceResponse
-from standfast.fencing.rejoin_wait import compute_pre_fence_wait_s, estimate_reachable_since
+from standfast.fencing.rejoin_wait import SLACK_S, compute_pre_fence_wait_s, estimate_reachable_since
 from standfast.fencing.two_node_race import RECORD_MS, RaceDecision, Turn
 from standfast.ids import NodeId
 from standfast.node.agreed_timers import get_effective_config
@@ -30,7 +31,9 @@ class PeerRejoinWait:
         self._devices = devices
         self._token_ms = config.token_ms
         self._loop = asyncio.get_running_loop()
-        self._recorded_at = self._loop.time() + RECORD_MS / 1000
+        self._lost_at = self._loop.time()
+        self._was_heard = was_heard
+        self._has_tried = False
         self._head_start_s = 0.0
         self._turn: Turn | None = None
         self._at_first = 0.0 if was_heard else None
@@ -51,10 +54,12 @@ class PeerRejoinWait:
     ) -> tuple[DeviceTask, DeviceResponse] | None:
         """Wait until a live victim would have rejoined or fenced this node. Return an unresponsive device, or None.
 
-        The head start begins when a method has answered, because the peer may lose as much time on a failed method.
+        The head start begins when the first method has answered, which takes the peer as long. After a slow answer, a
+        failure or a deferral, the peer's command may be due at any time, so this node waits for its turn.
         """
         tasks = [task for task in cuts if agent_name(task.device.agent) not in MANUAL]
         opened_at, is_off = 0.0, True
+        is_retry, self._has_tried = self._has_tried, True
         for task in tasks:
             device, asked_at = task.device.device, self._loop.time()
             usual_s = self._devices.get_longest_run_s(device, STATUS)
@@ -69,13 +74,32 @@ class PeerRejoinWait:
             is_off = is_off and answer.exit_code == IS_OFF
         if is_off:  # it can neither rejoin nor fence
             return None
+        turn = self._turn if any(task.reports_power for task in tasks) else None
+        needs_turn = turn is not None and (turn.is_required or is_retry or opened_at > 0)
         rejoined_at = opened_at + compute_pre_fence_wait_s(self._token_ms)
-        until = max(rejoined_at, self._recorded_at, self._loop.time()) + self._head_start_s
+        until = max(rejoined_at, self._lost_at + RECORD_MS / 1000, self._loop.time())
+        if not (needs_turn and self._was_heard):
+            until += self._head_start_s
         self._head_start_s = 0.0  # the peer stays ahead if both go on to their next method
-        if await self._wait_while_powered(tasks, victim, until, cancel) and self._turn is not None:
-            until = self._loop.time() + self._turn.compute_wait_ms(int(time.time() * 1000)) / 1000
-            await self._wait_while_powered(tasks, victim, until, cancel)
+        if not await self._wait_while_powered(tasks, victim, until, cancel) or turn is None:
+            return None
+        if needs_turn or self._loop.time() > until + SLACK_S:
+            await self._wait_for_turn(turn, tasks, victim, cancel)
         return None
+
+    async def _wait_for_turn(
+        self, turn: Turn, tasks: list[DeviceTask], victim: str, cancel: asyncio.Future[None]
+    ) -> None:
+        """Wait until the agents would cut the power in this node's turn, or until the victim is off."""
+
+        def compute_wait_s() -> float:
+            now_s = self._loop.time() - self._lost_at if self._was_heard else time.time()
+            return turn.compute_wait_ms(int(now_s * 1000) + compute_delay_ms(t.device for t in tasks)) / 1000
+
+        until = self._loop.time() + compute_wait_s()
+        is_on = await self._wait_while_powered(tasks, victim, until, cancel)
+        if is_on and self._loop.time() > until + SLACK_S:  # a query has outlasted the turn
+            await asyncio.wait((cancel,), timeout=compute_wait_s())
 
     async def _wait_while_powered(
         self, tasks: list[DeviceTask], victim: str, until: float, cancel: asyncio.Future[None]
@@ -85,7 +109,8 @@ class PeerRejoinWait:
         A device with plugs is not asked again: it may allow only one session, which the peer needs to fence this node.
         """
         may_ask = all(task.confirm and not _has_plug(task) for task in tasks)
-        while may_ask and not cancel.done() and self._loop.time() + 2 * POLL_S < until:
+        usual_s = sum(self._devices.get_longest_run_s(task.device.device, STATUS) for task in tasks)
+        while may_ask and not cancel.done() and self._loop.time() + 2 * POLL_S + usual_s < until:
             await asyncio.wait((cancel,), timeout=POLL_S)
             if {(await self._query(task, victim, cancel)).exit_code for task in tasks} == {IS_OFF}:
                 return False

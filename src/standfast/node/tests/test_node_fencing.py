@@ -17,7 +17,7 @@ from standfast.cluster.state import ClusterState, Member, MemberStatus
 from standfast.conf.load import load
 from standfast.conf.model import ClusterNode, FenceMethod, FenceStep
 from standfast.fencing.domain import AttemptId, BeginFencing, add_victim, begin_attempt
-from standfast.fencing.two_node_race import RaceAction, RaceDecision
+from standfast.fencing.two_node_race import RaceAction, RaceDecision, Turn
 from standfast.ids import BootId, Incarnation, NodeId
 from standfast.membership.quorum import Ballot
 from standfast.membership.votes import build_vote_table
@@ -409,4 +409,20 @@ def test_head_start_delays_only_the_fencing_of_a_peer_that_is_on(
     fence = replace(state.fence, victims=(replace(state.fence.victims[0], incarnation=Incarnation("lost")),))
     began_s = time.monotonic()
     assert bench.fence(replace(state, fence=fence), judge=go_second)[0].fenced
+    assert took_s_min <= time.monotonic() - began_s < WAIT_S_MAX
+
+
+@pytest.mark.parametrize(("is_late", "first_ms", "took_s_min"), [(False, 60_000, 0), (True, 2_500, 2.5)])
+def test_node_waits_for_its_turn_only_if_its_first_method_has_failed(
+    bench: Bench, is_late: bool, first_ms: int, took_s_min: float
+) -> None:
+    async def go_first(victim: ClusterNode, number: int, give_up: asyncio.Future[None]) -> RaceDecision:
+        return RaceDecision(RaceAction.FENCE, "fences first", turn=Turn(first_ms, 2_000))
+
+    Plugs(bench.folder, "1")
+    failing = method("bmc", "gone") if is_late else ""
+    state = state_with(failing + method("power", "plugs"), cman=TWO_NODE)
+    fence = replace(state.fence, victims=(replace(state.fence.victims[0], incarnation=Incarnation("lost")),))
+    began_s = time.monotonic()
+    assert bench.fence(replace(state, fence=fence), judge=go_first)[0].fenced
     assert took_s_min <= time.monotonic() - began_s < WAIT_S_MAX

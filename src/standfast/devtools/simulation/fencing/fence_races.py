@@ -54,6 +54,7 @@ class FenceRaces:
         self._links = links
         self._fencing = fencing
         self._feed = feed
+        self._lost_ms: dict[tuple[Incarnation, tuple[NodeId, int]], int] = {}  # the time of the first attempt
         self._stood_back: set[tuple[Incarnation, tuple[NodeId, int]]] = (
             set()
         )  # which daemon, before which victim
@@ -98,6 +99,7 @@ class FenceRaces:
         record = None if state is None else state.fence.victim(victim.nodeid)
         if state is None or record is None:
             return
+        lost_ms = self._lost_ms.setdefault((daemon.incarnation, attempt[:2]), self._time.now_ms)
         deferral = self._find_deferral(machine, state, victim)
         if deferral is None and find_two_node_peer(state, machine.nodeid) is None:
             self._fencing.begin(machine, daemon, attempt, victim)
@@ -127,11 +129,15 @@ class FenceRaces:
             return
         wait_ms = 0
         if victim.powered:
-            if not was_heard or (daemon.incarnation, attempt[:2]) in self._stood_back:
+            is_late = (daemon.incarnation, attempt[:2]) in self._stood_back
+            if not was_heard or is_late:
                 wait_ms = int(compute_pre_fence_wait_s(TOKEN_MS) * 1_000)
-            wait_ms = max(wait_ms, two_node_race.RECORD_MS) + verdict.head_start_ms
-            if verdict.turn is not None:
-                wait_ms += verdict.turn.compute_wait_ms(self._time.now_ms + wait_ms)
+            turn = verdict.turn if verdict.turn and (verdict.turn.is_required or is_late) else None
+            wait_ms = max(wait_ms, two_node_race.RECORD_MS) + (
+                0 if turn and was_heard else verdict.head_start_ms
+            )
+            if turn is not None:
+                wait_ms += turn.compute_wait_ms(self._time.now_ms + wait_ms - (lost_ms if was_heard else 0))
         self._continue_later(
             wait_ms, machine, daemon, attempt, lambda: self._fencing.begin(machine, daemon, attempt, victim)
         )
