@@ -115,6 +115,23 @@ def test_later_changes_respect_the_watchdog(cluster: Cluster) -> None:
     cluster.run(add_disk)
 
 
+@pytest.mark.long
+def test_rhcs_commands_derive_the_timers(cluster: Cluster) -> None:
+    cluster.run(ENABLE)
+    path = "/etc/cluster/cluster.conf"
+    for version, seconds, command in (
+        (10, 30, f"ccs_tool update {path}"),
+        (11, 20, "cman_tool version -r 0"),
+    ):
+        edit = f's/config_version="[0-9]*"/config_version="{version}"/;'
+        edit += f's|<totem [^>]*>|<totem stall_tolerance="{seconds}s"/>|'
+        cluster.lab.node("vapp2").run(("sh", "-ec", f"sed -i '{edit}' {path}; {command}"), check=True)
+        for node in NODES:
+            text = cluster.run(f"cat {path}", node)
+            assert f'config_version="{version}"' in text
+            assert f'watchdog_timeout="{seconds + 1}"' in text
+
+
 def test_drill_that_would_cost_the_quorum_is_refused(cluster: Cluster) -> None:
     cluster.run(ENABLE)
     cluster.lab.operate_daemon("vapp2", DaemonAction.STOP)
@@ -155,6 +172,14 @@ def test_maintenance_mode_disarms_the_leases_and_its_end_arms_them(cluster: Clus
     cluster.wait_for(lambda status: not status.quorate, "vapp1")
     time.sleep(45)  # longer than a lease and a watchdog timeout
     cluster.lab.heal()
+    await_members(cluster)
+    assert (cluster.run(FIND_SERVICE, "vapp1"), cluster.list_resets()) == (server, [])
+
+    for node in NODES:
+        cluster.run("standfast node restart-daemon", node)
+    with ThreadPoolExecutor(len(NODES)) as executor:
+        for action in (DaemonAction.KILL, DaemonAction.START):
+            list(executor.map(cluster.lab.operate_daemon, NODES, [action] * len(NODES)))
     await_members(cluster)
     assert (cluster.run(FIND_SERVICE, "vapp1"), cluster.list_resets()) == (server, [])
 

@@ -26,7 +26,9 @@ from standfast.conf.fencing.self_fencing import (
 )
 from standfast.conf.messaging_build import read_stall_tolerance_ms
 from standfast.conf.syntax.document import Document, Element
+from standfast.conf.syntax.parse import parse
 from standfast.conf.syntax.values import read_flag, read_integer
+from standfast.errors import ConfError
 
 
 def enable_watchdog_fencing(document: Document, *, accepts_risk: bool) -> Document:
@@ -70,6 +72,17 @@ def derive_watchdog_timers(old: Document, new: Document) -> Document:
         if not has_settings(found.element, changes):
             new = update_element(new, found.place, changes)
     return new
+
+
+def complete_watchdog_timers(active: str, proposed: str) -> str:
+    """Return the text of a proposed cluster.conf with derived timers. Validation reports a file that is malformed."""
+    if WATCHDOG not in proposed:  # saves parsing a large file
+        return proposed
+    try:
+        old, new = (parse("cluster.conf", text.encode()) for text in (active, proposed))
+        return derive_watchdog_timers(old, new).text
+    except ConfError:
+        return proposed
 
 
 def upgrade_watchdog_timers(document: Document) -> Document:

@@ -24,6 +24,7 @@ from standfast.conf.corosync.reload import (
     list_reload_obstacles,
     summarize_changes,
 )
+from standfast.conf.edit.watchdog_edits import complete_watchdog_timers
 from standfast.conf.load import LoadedConfig
 from standfast.conf.model import Cluster
 from standfast.ids import NodeId
@@ -136,6 +137,9 @@ class ConfigHandler:
         restores: int = 0,
         is_startup_config: bool = False,
     ) -> None:
+        state = self._get_participant().session.state
+        if state is not None and not (plan or restores or is_startup_config):  # as from an RHCS command
+            document = await asyncio.to_thread(complete_watchdog_timers, state.document, document)
         loaded = await self._validate_config(document)
         cluster = loaded.cluster
         if cluster is None:

@@ -126,6 +126,11 @@ class NodePaths(Struct, frozen=True, kw_only=True):
         return self.state_dir / ".store.json.mirror"
 
     @property
+    def watchdog_timers_checked(self) -> Path:
+        """Exists once this release has had its chance to replace the watchdog timers of an earlier one."""
+        return self.state_dir / "watchdog-timers.checked"
+
+    @property
     def race_history(self) -> Path:
         """The file with the fence race history of a two-node cluster, which survives a power-off."""
         return self.state_dir / "race.json"

@@ -19,6 +19,7 @@ from standfast.wire.control.config import (
 )
 from standfast.wire.control.config_plan import Plan
 from standfast.wire.control.protocol import Answer, Failure, GetStatus, Status
+lazy from standfast.conf.edit.watchdog_edits import complete_watchdog_timers
 
 RECONNECT_S_MAX = 15.0  # how long to wait for a daemon that has dropped the connection
 
@@ -122,7 +123,7 @@ def _query_outcome(ask: Ask, text: str, unknown: Undetermined) -> Updated | Reje
         (stored_version for stored_version in stored.versions if stored_version < version),
         default=version - 1,
     )
-    if stored.document == text:
+    if stored.document == text or stored.document == _complete_as_daemon(ask, old, text):
         return Updated(old=old, new=version)
     finding = f"another update has become version {version}"
     return Rejected(
@@ -134,3 +135,11 @@ def _query_outcome(ask: Ask, text: str, unknown: Undetermined) -> Updated | Reje
             findings=(finding,),
         )
     )
+
+
+def _complete_as_daemon(ask: Ask, old: int, text: str) -> str:
+    """Return what the daemon makes of a text that replaces version `old` without a plan. Raises UnreachableError."""
+    base = ask(GetConfig(old))
+    if not isinstance(base, StoredConfig) or base.document is None:
+        return text
+    return complete_watchdog_timers(base.document, text)

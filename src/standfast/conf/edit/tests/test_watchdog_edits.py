@@ -6,6 +6,7 @@ from standfast.conf.edit.fence_edits import FenceDeviceSpec, add_fence_device
 from standfast.conf.edit.node_edits import render_initial_conf
 from standfast.conf.edit.storage_edits import change_section
 from standfast.conf.edit.watchdog_edits import (
+    complete_watchdog_timers,
     derive_watchdog_timers,
     enable_watchdog_fencing,
     upgrade_watchdog_timers,
@@ -105,6 +106,12 @@ AUTO, LONG = 'lease_margin="auto"', 'watchdog_timeout="31" lease_margin="auto"'
 )
 def test_timers_follow_an_edit_unless_an_operator_has_set_them(old: tuple, new: tuple, timers: tuple) -> None:
     assert read_timers(derive_watchdog_timers(make_document(*old), make_document(*new))) == timers
+
+
+def test_proposed_file_gets_the_timers_unless_it_is_malformed() -> None:
+    active, proposed = make_document(AUTO).text, make_document(AUTO, "30s").text
+    assert 'watchdog_timeout="31"' in complete_watchdog_timers(active, proposed)
+    assert complete_watchdog_timers(active, proposed[:-9]) == proposed[:-9]
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,9 @@
-"""Replaces the watchdog timers of an earlier release once a rolling upgrade has reached every node."""
+"""Replaces the watchdog timers of an earlier release once an upgrade has reached every node."""
 
+import asyncio
+import os
 from collections.abc import Callable
+from contextlib import suppress
 from typing import override
 
 from standfast.cluster.modes import expects_failovers, is_config_settled
@@ -14,6 +17,7 @@ from standfast.errors import StandfastError
 from standfast.node.control.control_socket import ReplyCallback
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.subsystem import Subsystem
+from standfast.node.files.conf_versions import read_archived_config
 from standfast.wire.control.config import Updated
 from standfast.wire.control.protocol import Answer
 
@@ -21,7 +25,7 @@ EVENT = "watchdog.timers"
 
 
 class WatchdogTimerUpgrade(Subsystem):
-    """Proposes an ordinary update, once, if this daemon has seen the previous release as a member.
+    """Proposes an ordinary update, once, if this daemon has seen the previous release as a member, or succeeds it.
 
     Of several daemons that do so, one wins. After a failure, the status still names the command for the same change.
     """
@@ -29,7 +33,15 @@ class WatchdogTimerUpgrade(Subsystem):
     def __init__(self, runtime: DaemonRuntime, propose: Callable[[str, ReplyCallback], None]) -> None:
         self._runtime = runtime
         self._propose = propose
-        self._is_due = False
+        paths, config = runtime.setup.paths, runtime.setup.config
+        self._marker = paths.watchdog_timers_checked
+        self._is_marked = os.path.lexists(self._marker)
+        # After an upgrade with a full stop, no member shows the previous release, but this configuration has run here.
+        self._is_due = (
+            not self._is_marked
+            and uses_self_fencing(config)
+            and read_archived_config(paths.versions, config.config_version) is not None
+        )
 
     @override
     def handle_state_change(self) -> None:
@@ -43,6 +55,13 @@ class WatchdogTimerUpgrade(Subsystem):
             self._is_due = False
             if uses_self_fencing(state.config):
                 self._upgrade(state.document)
+        if not (self._is_due or self._is_marked) and uses_self_fencing(state.config):
+            self._is_marked = True
+            self._runtime.tasks.create_task(asyncio.to_thread(self._write_marker))
+
+    def _write_marker(self) -> None:
+        with suppress(OSError):  # other checks report a full or failed disk
+            self._marker.touch(0o600)
 
     def _upgrade(self, text: str) -> None:
         try:
