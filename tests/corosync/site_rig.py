@@ -60,11 +60,15 @@ class SiteRig(Rig):
 
 @contextmanager
 def site_rig(
-    nodes: int = 2, *, fencing: Sequence[Literal["bmc", "watchdog"]] = ("bmc",), more: str = ""
+    nodes: int = 2,
+    *,
+    fencing: Sequence[Literal["bmc", "watchdog"]] = ("bmc",),
+    more: str = "",
+    disks: int = 0,
 ) -> Iterator[SiteRig]:
     """Yield a cluster whose service runs. `fencing` lists its methods in order, and `more` is added to <rm>.
 
-    The BMCs exist even if they are not configured.
+    The BMCs exist even if they are not configured. With shared `disks`, so do the watchdogs.
     """
     need_corosync()
     if missing := find_missing_packages():
@@ -80,7 +84,8 @@ def site_rig(
             directory=folder / "lab",
             config=folder / "cluster.conf",
             corosync=True,
-            watchdogs="watchdog" in fencing,
+            disks=disks,
+            watchdogs="watchdog" in fencing or bool(disks),
             router=True,
         )
         with (

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from tests.corosync.site_rig import site_rig
 from tests.support.daemon_calls import status_at
 from tests.support.shared_disks import needs_shared_disks
 from tests.support.waiting import eventually
@@ -139,3 +140,17 @@ def test_daemon_resets_the_node_when_its_watcher_dies(cluster: Cluster) -> None:
     cluster.wait_for_conditions("ok", "ok")
     cluster.run(f"kill -KILL {cluster.find_watcher('vapp1')}", "vapp1")
     assert eventually(cluster.list_resets, within_s=150) == ["vapp1 is reset: it has fenced itself"]
+
+
+@pytest.mark.long
+@pytest.mark.timeout(400)
+def test_slow_stop_in_maintenance_mode_outlasts_the_quorum() -> None:
+    with site_rig(3, fencing=(), disks=1) as rig:
+        device = rig.shell("vapp1", "standfast fence disk init /dev/shared1").splitlines()[-1]
+        settings = " ".join(re.findall(r'(?:devices|uuids)="[^"]*"', device))
+        rig.shell("vapp1", f"standfast fence device add disk fence_disk {settings} --yes")
+        owner = rig.owner()
+        rig.set_stop_time(60)
+        rig.shell("vapp1", "standfast cluster maintenance on --yes")
+        assert rig.shut_down(*rig.names) == []
+        assert rig.list_stops()[-1] == f"stopped {owner}"

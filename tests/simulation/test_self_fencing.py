@@ -150,6 +150,8 @@ def test_spare_vote_leaves_at_once_and_the_last_one_after_the_stop(slow_owner: W
     assert format_status_line(slow_owner.machines[2].daemon.participant) == (
         "leaving the cluster once the services on node1 have stopped"
     )
+    (record,) = slow_owner.machines[1].daemon.participant.session.state.services
+    assert str(record.because) == "the nodes that its node needs for quorum are leaving"
     advance(slow_owner, 250)
     owner = slow_owner.machines[1]
     assert (slow_owner.machines[2].daemon, owner.resources, owner.boots) == (None, {}, 1)

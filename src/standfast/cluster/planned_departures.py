@@ -13,6 +13,7 @@ Example: a, b and c are shut down, a few seconds apart, and c runs a database. a
 ready, only c remains, so c stops the database, whether or not its own shutdown has begun. b leaves after that stop.
 """
 
+from standfast.cluster.forecast.redundancy import find_nodes_with_warning
 from standfast.cluster.modes import expects_failovers
 from standfast.cluster.state import ClusterState, Member, MemberStatus
 from standfast.conf.fencing.self_fencing import is_fenced_by_watchdog
@@ -20,6 +21,7 @@ from standfast.ids import NodeId
 from standfast.membership.quorum import MembersChanged, apply_quorum_event
 from standfast.membership.votes import count_device_votes
 from standfast.services.state.record import ServiceState
+from standfast.wire.health import Check
 from standfast.wire.protocol_versions import ORDERLY_QUORUM_END_SINCE
 
 
@@ -30,6 +32,8 @@ def is_quorum_ending(state: ClusterState) -> bool:
         return False
     if messaging.auto_tie_breaker or messaging.last_man_standing:
         return False
+    if find_nodes_with_warning(state, Check.QUORUM_DEVICE).issuperset(member.nodeid for member in remaining):
+        return True  # the quorum server has gone down first
     votes, device_votes = dict(state.ballot.table.votes), count_device_votes(state.config)
     own_votes = sum(votes.get(member.nodeid, 0) for member in remaining)
     return 2 * (own_votes + device_votes) <= sum(votes.values()) + device_votes or not device_votes

@@ -537,7 +537,7 @@ def _is_stopping_unchanged(record: ServiceRecord | None) -> bool:
     """
     return (
         record is not None
-        and record.because.code is ReasonCode.OWNER_LEAVING
+        and record.because.code in (ReasonCode.OWNER_LEAVING, ReasonCode.QUORUM_ENDING)
         and not record.removed
         and record.running_definition == record.definition
     )

@@ -49,6 +49,7 @@ _PLANNED_REASONS = frozenset(
         ReasonCode.OWNER_DRAINED,
         ReasonCode.OWNER_LEAVING,
         ReasonCode.PREFERRED_NODE,
+        ReasonCode.QUORUM_ENDING,
         ReasonCode.SURPLUS_COPY,
         ReasonCode.TARGET_RESTRICTED,
     }

@@ -211,6 +211,7 @@ class ReasonCode(Enum):
     STORED_ENABLE = "an operator enabled it"
     STORED_STATE = "it was {state} earlier"
     OWNER_LEAVING = "its node is leaving the cluster"
+    QUORUM_ENDING = "the nodes that its node needs for quorum are leaving"
     OWNER_LEFT = "its node left the cluster"
     OWNER_DRAINED = "its node is in standby"
     OWNER_MANAGER_STOPPED = "rgmanager is stopped on its node"

@@ -155,14 +155,18 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
             cut.nodeid for cut in state.fence.cuts if cut.drill and is_fence_request_active(cut, now_ms)
         )
     stops = is_cluster_stopping(state)
-    vacates_all = stops or is_quorum_ending(state)
+    stranded = (
+        frozenset(m.nodeid for m in state.members if not m.leaving)
+        if is_quorum_ending(state)
+        else frozenset()
+    )
     online, leaving, returning = [], [], bool(victims) and _awaits_restarting_daemon(state)
     for member in state.members:
         if member.status is not MemberStatus.ONLINE:
             returning |= member.has_been_online
         elif member.nodeid not in victims:
             online.append(member.nodeid)
-        if vacates_all or member.leaving or member.nodeid not in context.names:
+        if stops or stranded or member.leaving or member.nodeid not in context.names:
             leaving.append(member.nodeid)
     obstacles = index_obstacles(state)
     if unserving := index_unserving_copies(state):
@@ -186,6 +190,7 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
         requests=list_scheduler_requests(state) if state.requests else (),
         victims=victims,
         leaving=frozenset(leaving),
+        stranded=stranded,
         now_ms=now_ms,
         drained=frozenset(drained.intersection(online)),
         locked=state.locked,

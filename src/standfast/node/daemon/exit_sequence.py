@@ -10,6 +10,7 @@ from standfast.cluster.fencing.fence_lease import must_stay_armed
 from standfast.cluster.leave_delay import choose_exit_order_wait_ms
 from standfast.cluster.maintenance.local_mode import can_detach, get_maintenance
 from standfast.cluster.participant import compute_permission
+from standfast.conf.fencing.self_fencing import find_plan
 from standfast.engine.contract import Engine
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.engine.corosync.corosync_settings import shut_down
@@ -215,8 +216,14 @@ class ExitSequence:
         if is_exiting and node.own_work.armed_plans and get_maintenance(node.session) is not None:
             # The cluster takes no leave request in this mode, but the node needs its lease until the stops have ended.
             dispatcher.restrict_to_membership()
+            # Fence disks need no quorum: the watcher still obeys a message, and resets the node if it cannot read them.
+            plan = find_plan(node.session.config, node.session.me.nodeid)
+            has_disks = plan is not None and bool(plan.disks) and plan.digest in node.own_work.armed_plans
             self._watchdog_keeper.follow_membership(
-                lambda: not dispatcher.is_closed and compute_permission(dispatcher.participant).may_act
+                lambda: (
+                    not dispatcher.is_closed
+                    and (has_disks or compute_permission(dispatcher.participant).may_act)
+                )
             )
         else:
             dispatcher.close()

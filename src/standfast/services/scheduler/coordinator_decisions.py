@@ -444,7 +444,8 @@ def _reason_to_stop(
     if service is None:
         return Intent(goal=Goal.REMOVE), ReasonCode.REMOVED()
     if owner in context.leaving:
-        return Intent(goal=Goal.RELOCATE, origin=owner), ReasonCode.OWNER_LEAVING()
+        code = ReasonCode.QUORUM_ENDING if owner in context.stranded else ReasonCode.OWNER_LEAVING
+        return Intent(goal=Goal.RELOCATE, origin=owner), code()
     if owner in context.placement.without_manager:
         return Intent(goal=Goal.RELOCATE, origin=owner), ReasonCode.OWNER_MANAGER_STOPPED()
     placement, leave = context.placement, Intent(goal=Goal.RELOCATE, origin=owner)

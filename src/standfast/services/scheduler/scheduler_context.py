@@ -40,6 +40,7 @@ class SchedulerContext(Struct, frozen=True, kw_only=True):
     drained: frozenset[NodeId] = frozenset()  # active members that accept no services
     locked: bool = False  # services may start only on the node where they ran
     going: frozenset[NodeId] = frozenset()  # leaving nodes that can still stop services
+    stranded: frozenset[NodeId] = frozenset()  # `leaving` only because the others' departure ends the quorum
     returning: bool = False  # a node's daemon is restarting and briefly cannot accept services
     is_cluster_stopping: bool = False  # a full stop has begun, so all members are `leaving`
     is_cluster_stopped: bool = (
