@@ -22,7 +22,7 @@ from standfast.devtools.manual.markdown import fill_regions, format_code_list, f
 from standfast.engine import quorum_flag
 from standfast.engine.corosync.corosync_liveness import BEATS_PER_TOKEN, STUCK_TOKENS
 from standfast.engine.corosync.heartbeats import TURNS_MISSED_MAX
-from standfast.fencing.link_loss import WITHDRAWAL_PERCENT
+from standfast.fencing.link_loss import LATE_WITHDRAWAL_PERCENT, WITHDRAWAL_PERCENT
 from standfast.fencing.power_probe import SILENT_PINGS
 from standfast.linux import watchdog
 from standfast.linux.disk_space import HUNG_S
@@ -176,7 +176,8 @@ def _list_withdrawals() -> Iterator[Row]:
         "token",
     )
     yield (
-        f"A node with a watchdog lease loses {WITHDRAWAL_PERCENT}% of its probes to all others, and stalls the cluster",
+        f"A node with a watchdog lease stalls the cluster, and loses {WITHDRAWAL_PERCENT}% of its probes to other nodes, "
+        f"or later {LATE_WITHDRAWAL_PERCENT}%",
         action,
         "corosync's detection time at most, from its last lease",
         "token",

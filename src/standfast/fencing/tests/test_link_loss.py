@@ -11,8 +11,12 @@ from standfast.fencing.link_loss import (
     WITHDRAWAL_PERCENT,
     WITNESS,
     ProbeResult,
+    choose_withdrawal_percent,
+    find_lossy_peer,
     find_overdue_lease_ms,
     is_link_at_fault,
+    is_loss_steady,
+    must_yield_path,
 )
 
 LOST, REFUSED, ACCEPTED = ProbeResult
@@ -56,6 +60,41 @@ def make_cluster(count: int, extra: str = "", device: str = LEASE) -> Cluster:
 )
 def test_only_a_node_that_the_others_can_spare_blames_its_link(count, extra, me, probes, verdict) -> None:
     assert is_link_at_fault(make_cluster(count, extra), me, probes, WITHDRAWAL_PERCENT) is verdict
+
+
+@pytest.mark.parametrize(
+    ("count", "probes", "peer"),
+    [
+        pytest.param(3, {2: LOSSY, 3: CLEAN}, 2, id="one lossy path"),
+        pytest.param(3, {2: SILENT, 3: CLEAN}, None, id="a broken path"),
+        pytest.param(3, {2: [LOST, REFUSED] * 100, 3: CLEAN}, None, id="the peer has no daemon"),
+        pytest.param(3, {2: [LOST, *CLEAN[:9]] * 20, 3: CLEAN}, None, id="a light loss"),
+        pytest.param(5, {2: LOSSY, 3: CLEAN, 4: SILENT, 5: SILENT}, None, id="the others need this vote"),
+    ],
+)
+def test_path_is_suspected_only_if_the_others_can_spare_this_node(count, probes, peer) -> None:
+    assert find_lossy_peer(make_cluster(count), 1, probes, WITHDRAWAL_PERCENT) == peer
+
+
+@pytest.mark.parametrize(
+    ("ring", "ends"), [((1, 2, 3), [2]), ((1, 3), [2]), ((2, 3), [1]), ((3,), []), ((), [])]
+)
+def test_at_most_one_end_of_a_lossy_path_withdraws(ring, ends) -> None:
+    assert [me for me, peer in ((1, 2), (2, 1)) if must_yield_path(me, peer, ring)] == ends
+
+
+@pytest.mark.parametrize(("age_ms", "verdict"), [(9_000, False), (15_000, True)])
+def test_light_loss_is_blamed_only_if_the_ring_stays_stalled(age_ms: int, verdict: bool) -> None:
+    cluster, light = make_cluster(3), [LOST, *CLEAN[:4]] * 40
+    percent = choose_withdrawal_percent(cluster, 3, age_ms)
+    assert is_link_at_fault(cluster, 3, {1: light, 2: light}, percent) is verdict
+    assert is_link_at_fault(cluster, 1, {2: CLEAN, 3: light}, percent) is False
+
+
+def test_link_that_flaps_or_was_repaired_has_no_steady_loss() -> None:
+    assert is_loss_steady(LOSSY)
+    assert not is_loss_steady(LOSSY + CLEAN[:20] + LOSSY)
+    assert not is_loss_steady(LOSSY[:8])
 
 
 @pytest.mark.parametrize(("percent", "least", "most"), [(5, 0, 0), (15, 0, 0), (30, 95, 100), (90, 60, 100)])

@@ -10,28 +10,39 @@ import errno
 import socket
 import struct
 from collections import deque
-from collections.abc import Callable, Generator, Mapping
+from collections.abc import Callable, Collection, Generator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from ipaddress import ip_address
+from itertools import islice
 
 from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.model import Cluster
 from standfast.fencing.link_loss import (
+    CLEAN_PERCENT,
     PROBES_MAX,
+    PROBES_MIN,
     REJOIN_PERCENT,
     WITNESS,
     ProbeResult,
     compute_loss_percent,
+    find_lossy_peer,
     find_overdue_lease_ms,
     is_link_at_fault,
+    is_loss_steady,
+    list_clean_peers,
+    must_yield_path,
 )
 from standfast.ids import NodeId
 from standfast.linux.waiting import pause
-from standfast.node.corosync.corosync_process import resolve_addresses, resolve_names
+from standfast.node.corosync.corosync_process import get_key_path, resolve_addresses, resolve_names
+from standfast.node.corosync.node_list_sharing import query_node_lists
 
 INTERVAL_S = 0.01  # between two probes of one peer
 ANSWER_INTERVALS = 25  # the time for an answer; the kernel repeats a handshake only after 1 s
 RETRY_S = 2.0
+OPINION_S_MAX = 3.0  # for a third node to probe a peer
+PROBES_S_MAX = 10.0  # for any function of this module that returns a result
 REMEDY = "check its cable, switch port and network load; see: ip -s link"
 _RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 _IN_PROGRESS = (errno.EINPROGRESS, errno.EALREADY)
@@ -41,7 +52,7 @@ Endpoint = tuple[str, int]
 
 
 def describe_lossy_link(cluster: Cluster, where: str, nodeid: NodeId, limit_percent: int) -> str:
-    """Probe the peers, and return how this node's link is at fault, or "". Blocks for up to about 2 s.
+    """Probe the peers, and return the loss for which this node must withdraw, or "". Blocks for a few seconds.
 
     `where` names cluster.conf in messages. Raises ConfError, OSError.
     """
@@ -51,13 +62,37 @@ def describe_lossy_link(cluster: Cluster, where: str, nodeid: NodeId, limit_perc
         for results in rounds:
             for peer, result in results.items():
                 probes[peer].append(result)
-            is_at_fault = is_link_at_fault(cluster, nodeid, probes, limit_percent)
-            if is_at_fault:
+            if is_link_at_fault(cluster, nodeid, probes, limit_percent):
                 percent = min(map(compute_loss_percent, probes.values()))
                 return f"this node loses packets to all others: {percent}% of its probes get no answer"
-            if is_at_fault is not None:
+            clean = list_clean_peers(probes, CLEAN_PERCENT)
+            suspect = find_lossy_peer(cluster, nodeid, probes, limit_percent)
+            if len(clean) == len(probes):
+                return ""
+            if clean and suspect is not None:
                 break
-    return ""
+        else:
+            return ""
+    return _describe_lossy_path(
+        cluster, nodeid, suspect, {peer: endpoints[peer] for peer in (*clean, suspect)}
+    )
+
+
+def is_path_clean(nodeid: NodeId, endpoint: Endpoint) -> bool:
+    """Return True if hardly any probe to that node is lost. Blocks for about 1 s. Raises OSError."""
+    with closing(probe_endpoints({nodeid: endpoint})) as rounds:
+        results = [results[nodeid] for results in islice(rounds, PROBES_MIN)]
+    return compute_loss_percent(results) < CLEAN_PERCENT
+
+
+def find_closed_peers(cluster: Cluster, where: str, nodeid: NodeId, peers: Collection[NodeId]) -> set[NodeId]:
+    """Return those of the peers that accept no probe at all. Raises ConfError, OSError."""
+    endpoints = {peer: at for peer, at in _list_endpoints(cluster, where, nodeid).items() if peer in peers}
+    closed = set(endpoints)
+    with closing(probe_endpoints(endpoints)) as rounds:
+        while closed and (results := next(rounds, None)):
+            closed -= {peer for peer, result in results.items() if result is ProbeResult.ACCEPTED}
+    return closed
 
 
 def wait_until_link_works(
@@ -115,6 +150,38 @@ class _Handshake:
         """Give up, unless it has ended."""
         self._socket.close()
         return self._result or ProbeResult.LOST
+
+
+def _describe_lossy_path(
+    cluster: Cluster, nodeid: NodeId, suspect: NodeId, endpoints: Mapping[NodeId, Endpoint]
+) -> str:
+    """Ask the other `endpoints` to probe the suspect, and return why this end of the path must withdraw, or "".
+
+    This node keeps probing meanwhile, because a link that flaps or has just been repaired would look clean to them.
+    """
+    names = {node.nodeid: node.name for node in cluster.nodes}
+    others = [(names[peer], at[0]) for peer, at in endpoints.items() if peer not in (WITNESS, suspect)]
+    port, key = list_link_ports(cluster)[0], get_key_path(cluster)
+    results: list[ProbeResult] = []
+    with ThreadPoolExecutor(1) as executor, closing(probe_endpoints({suspect: endpoints[suspect]})) as rounds:
+        query = executor.submit(
+            query_node_lists, others, port, cluster.name, key, OPINION_S_MAX, suspect=suspect
+        )
+        while not query.done():
+            if (latest := next(rounds, None)) is None:
+                return ""
+            results.append(latest[suspect])
+    for answer in query.result().peer_confs:
+        if (
+            answer.reaches_suspect
+            and is_loss_steady(results)
+            and must_yield_path(nodeid, suspect, answer.ring)
+        ):
+            return (
+                f"the path between this node and {names[suspect]} loses packets: {compute_loss_percent(results)}% of "
+                f"the probes get no answer, but {answer.sender} reaches both"
+            )
+    return ""
 
 
 def _list_endpoints(cluster: Cluster, where: str, nodeid: NodeId) -> dict[NodeId, Endpoint]:

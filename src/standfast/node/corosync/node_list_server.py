@@ -28,6 +28,7 @@ from standfast.node.corosync.corosync_process import (
     read_corosync_conf_addresses,
     resolve_addresses,
 )
+from standfast.node.corosync.lossy_link import is_path_clean
 from standfast.node.corosync.node_list_sharing import (
     ASK_BYTES_MAX,
     OTHER_KEY,
@@ -36,6 +37,7 @@ from standfast.node.corosync.node_list_sharing import (
     NodeListResponse,
     compute_key_proof,
     compute_mac,
+    compute_path_proof,
     derive_shared_secret,
     get_conf_section_value,
 )
@@ -73,6 +75,7 @@ class NodeListServer:
         self._known = known
         self._read_fingerprint = read_fingerprint
         self._server: asyncio.Server | None = None
+        self._port = 0
         self._client_count = 0
         self._query_slots = threading.BoundedSemaphore(CALLERS_MAX)
         self._addresses: Mapping[int, Mapping[int, str]] = {}  # as last read
@@ -80,7 +83,7 @@ class NodeListServer:
 
     async def listen(self, address: str, port: int) -> None:
         """Start accepting connections. Raises OSError."""
-        listener = _bind_listener(address, port)
+        listener, self._port = _bind_listener(address, port), port
         self._server = await asyncio.start_server(self._serve, sock=listener, limit=ASK_BYTES_MAX)
 
     def close(self) -> None:
@@ -121,9 +124,22 @@ class NodeListServer:
         ):
             return b""
         text = self._conf if isinstance(self._conf, str) else read_file(self._conf).decode()
-        ring, text = self._read_ring_and_addresses(text)
+        is_clean = bool(ask.suspect) and self._reaches_without_loss(NodeId(ask.suspect), text)
+        proof = compute_path_proof(secret, ask.nonce, ask.suspect) if is_clean else ""
+        # A caller with a suspect acts on the ring, which must therefore be current.
+        ring, text = self._read_ring_and_addresses(text, is_urgent=bool(ask.suspect))
         mac = compute_mac(secret, "told", ask.nonce, f"{ring}{text}")
-        return json.encode(NodeListResponse(v=VERSION, text=text, ring=ring, mac=mac)) + b"\n"
+        return (
+            json.encode(NodeListResponse(v=VERSION, text=text, ring=ring, mac=mac, path_proof=proof)) + b"\n"
+        )
+
+    def _reaches_without_loss(self, nodeid: NodeId, text: str) -> bool:
+        """Probe a node at its first address in the corosync.conf `text`. Raises OSError."""
+        return any(
+            is_path_clean(nodeid, (get_conf_section_value(block, "ring0_addr"), self._port))
+            for block in NODE_BLOCK.findall(text)
+            if get_conf_section_value(block, "nodeid") == str(nodeid)
+        )
 
     def _uses_other_key(self, ask: NodeListRequest) -> bool:
         """Return whether corosync is known to use another key than the caller."""
@@ -137,7 +153,7 @@ class NodeListServer:
             self._query_slots.release()
         return bool(proof) and not hmac.compare_digest(proof.encode(), ask.key_proof.encode())
 
-    def _read_ring_and_addresses(self, text: str) -> tuple[tuple[int, ...], str]:
+    def _read_ring_and_addresses(self, text: str, *, is_urgent: bool) -> tuple[tuple[int, ...], str]:
         """Return corosync's ring, and `text` with the addresses in use, which cannot change while corosync runs."""
         nodeids = [int(get_conf_section_value(block, "nodeid")) for block in NODE_BLOCK.findall(text)]
         if not self._query_slots.acquire(blocking=False):
@@ -148,7 +164,8 @@ class NodeListServer:
             return (), text
         finally:
             self._query_slots.release()
-        return ring, replace_node_addresses(text, self._read_addresses(len(nodeids)))
+        addresses = self._addresses if is_urgent else self._read_addresses(len(nodeids))
+        return ring, replace_node_addresses(text, addresses)
 
     def _read_addresses(self, node_count: int) -> Mapping[int, Mapping[int, str]]:
         """Return the addresses in use, or the last known ones while corosync is too busy forming rings to tell.

@@ -46,6 +46,7 @@ class PeerCorosyncConf(Struct, frozen=True, kw_only=True):
     version: int
     text: str
     ring: tuple[int, ...] = ()
+    reaches_suspect: bool = False  # it has probed the node that the request named, and found no loss
 
 
 class NodeListReplies(Struct, frozen=True, kw_only=True):
@@ -69,15 +70,17 @@ class NodeListRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     nonce: str
     mac: str
     key_proof: str = ""  # by `prove_key`; "" if keys are not to be compared
+    suspect: int = 0  # a node that the server is to probe; earlier releases ignore it
 
 
-class NodeListResponse(Struct, frozen=True, kw_only=True):
+class NodeListResponse(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A node list response. `mac` binds it to the request and proves that the server has the cluster key."""
 
     v: int
     text: str
     ring: tuple[int, ...]
     mac: str
+    path_proof: str = ""  # by `compute_path_proof`, if the server reaches the suspect without loss
 
 
 class _KeyMismatchError(Exception):
@@ -93,12 +96,14 @@ def query_node_lists(
     *,
     fingerprint: str = "",
     extension_s: float = 0.0,
+    suspect: int = 0,
 ) -> NodeListReplies:
     """Request corosync.conf from the peers, given as (name, address), and return the replies that arrive in time.
 
     Once a whole majority ring has replied, other nodes are not awaited. If `fingerprint` identifies this node's key,
     the result names the nodes that use another key. If a node is unreachable after `limit_s`, those that have accepted
-    the connection get `extension_s` more to reply. Raises OSError if the key is unreadable.
+    the connection get `extension_s` more to reply. Each peer first probes the node `suspect`, if one is given.
+    Raises OSError if the key is unreadable.
     """
     secret = derive_shared_secret(key)
     replies: list[PeerCorosyncConf] = []
@@ -124,7 +129,7 @@ def query_node_lists(
             with connection:
                 try:
                     response = _request_node_list(
-                        connection, cluster, secret, deadline + extension_s, fingerprint
+                        connection, cluster, secret, deadline + extension_s, fingerprint, suspect=suspect
                     )
                 except _KeyMismatchError:
                     other_key.add(name)
@@ -132,7 +137,13 @@ def query_node_lists(
             version = None if response is None else parse_header_config_version(response.text)
             if response is not None and version is not None:
                 replies.append(
-                    PeerCorosyncConf(sender=name, version=version, text=response.text, ring=response.ring)
+                    PeerCorosyncConf(
+                        sender=name,
+                        version=version,
+                        text=response.text,
+                        ring=response.ring,
+                        reaches_suspect=bool(response.path_proof),
+                    )
                 )
 
     pending = len(peers)
@@ -189,7 +200,13 @@ def adopt_peer_conf(peer_conf: PeerCorosyncConf, own: str) -> str:
 
 
 def _request_node_list(
-    connection: socket.socket, cluster: str, secret: bytes, deadline: float, fingerprint: str = ""
+    connection: socket.socket,
+    cluster: str,
+    secret: bytes,
+    deadline: float,
+    fingerprint: str = "",
+    *,
+    suspect: int = 0,
 ) -> NodeListResponse | None:
     """Send a request and return the response; None if it is incomplete or not authentic.
 
@@ -202,6 +219,7 @@ def _request_node_list(
         nonce=nonce,
         mac=compute_mac(secret, "ask", nonce, cluster),
         key_proof=compute_key_proof(fingerprint, nonce),
+        suspect=suspect,
     )
     connection.sendall(json.encode(ask) + b"\n")
     line = bytearray()
@@ -215,6 +233,9 @@ def _request_node_list(
         raise _KeyMismatchError
     response = from_json(bytes(line), NodeListResponse, bytes_max=LINE_BYTES_MAX)
     mac = compute_mac(secret, "told", nonce, f"{response.ring}{response.text}")
+    proof = compute_path_proof(secret, nonce, suspect)
+    if response.path_proof and not hmac.compare_digest(response.path_proof.encode(), proof.encode()):
+        return None
     return response if hmac.compare_digest(response.mac.encode(), mac.encode()) else None
 
 
@@ -226,6 +247,11 @@ def derive_shared_secret(key: Path) -> bytes:
 def compute_mac(secret: bytes, word: str, nonce: str, text: str) -> str:
     """Return the HMAC that authenticates a message of type `word` with this nonce and text."""
     return hmac.digest(secret, f"{word}\0{nonce}\0{text}".encode(), "sha256").hex()
+
+
+def compute_path_proof(secret: bytes, nonce: str, suspect: int) -> str:
+    """Return the value by which a server confirms that it reaches the node `suspect` without loss."""
+    return compute_mac(secret, "path", nonce, str(suspect))
 
 
 def compute_key_proof(fingerprint: str, nonce: str) -> str:

@@ -7,6 +7,7 @@ from typing import override
 from standfast.cluster.participant import Participant
 from standfast.engine.corosync.corosync import CorosyncEngine
 from standfast.engine.votequorum_info import VoteCount
+from standfast.node.corosync.blocked_port import BlockedPortMonitor
 from standfast.node.corosync.corosync_conf import CorosyncConfWriter
 from standfast.node.corosync.corosync_process import CONF
 from standfast.node.corosync.knet_links import (
@@ -56,6 +57,7 @@ class CorosyncSubsystem(Subsystem):
             me.nodeid, lambda: participant().session.config, runtime.record_event
         )
         self._paths = PathMonitor(me.nodeid, lambda: participant().session.config)
+        self._port = BlockedPortMonitor(participant, str(cluster_conf))
         self._reachability = PeerReachabilityMonitor(
             me.nodeid,
             lambda: participant().session.config,
@@ -80,6 +82,7 @@ class CorosyncSubsystem(Subsystem):
                 self._removal,
                 self._links,
                 self._paths,
+                self._port,
                 self._quorum_disk,
             ):
                 tasks.create_task(part.run())
@@ -105,6 +108,8 @@ class CorosyncSubsystem(Subsystem):
         """Yield the health warnings about links and the quorum device."""
         yield from ((Check.LINK, warning) for warning in self._links.warnings)
         yield from self._paths.warnings
+        if blocked := self._port.warning:
+            yield Check.NETWORK_PATH, blocked
         device, count = self._get_participant().session.config.messaging.device, self.get_qdevice_votes()
         if device is None or count is None or count.device_votes:
             self._device_voted_ms = read_boottime_ms()

@@ -94,6 +94,14 @@ def test_ring_is_reported_while_corosync_does_not_answer_for_its_map(tmp_path: P
     assert asyncio.run(run()) == [(1, 2), (1, 2)]
 
 
+@pytest.mark.parametrize(("suspect", "is_reached"), [(1, True), (2, False), (0, False)])
+def test_server_vouches_only_for_a_listed_node_that_answers_its_probes(tmp_path: Path, suspect, is_reached):
+    (tmp_path / "key").write_bytes(KEY)
+    with a_teller(tmp_path, conf(1, 1).replace("10.0.0.1", ADDRESS)) as port:
+        answers = query_node_lists([("n1", ADDRESS)], port, "c", tmp_path / "key", 20, suspect=suspect)
+    assert [answer.reaches_suspect for answer in answers.peer_confs] == [is_reached]
+
+
 def conf(version: int, *nodes: int, fallback: bool = False) -> str:
     """The corosync.conf of a cluster of these nodes."""
     cluster = Cluster(

@@ -1,4 +1,4 @@
-"""Withdraws this node if its lease is overdue because its own link loses packets. See fencing/link_loss.py."""
+"""Withdraws this node if its lease is overdue because its link or one of its paths is lossy. See fencing/link_loss.py."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -8,15 +8,15 @@ from standfast.conf.fencing.self_fencing import RENEWAL_MS
 from standfast.conf.model import Cluster
 from standfast.engine.corosync.blocking import call_in_thread_with_timeout
 from standfast.errors import StandfastError
-from standfast.fencing.link_loss import WITHDRAWAL_PERCENT, find_overdue_lease_ms
-from standfast.node.corosync.lossy_link import REMEDY, describe_lossy_link
+from standfast.fencing.link_loss import choose_withdrawal_percent, find_overdue_lease_ms
+from standfast.node.corosync.lossy_link import PROBES_S_MAX, REMEDY, describe_lossy_link
 from standfast.node.corosync.running_corosync import kill_corosync
 from standfast.node.daemon.exit_reason import GaveWay
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.startup_inputs import StartupInputs
 from standfast.node.files.event_history import NodeHistory
+from standfast.node.stall_detection import read_boottime_ms
 
-PROBES_S_MAX = 10.0
 PAUSE_S = 1.0  # between two tests, because the lease of a node without quorum stays overdue
 
 
@@ -39,7 +39,7 @@ class LossyLinkGuard:
             self._test = runtime.tasks.create_task(self._withdraw_if_at_fault(cluster, overdue_ms))
 
     async def _withdraw_if_at_fault(self, cluster: Cluster, overdue_ms: int) -> None:
-        problem = await _test_link(self._runtime.setup, cluster)
+        problem = await _test_link(self._runtime.setup, cluster, self._compute_lease_age_ms())
         if problem and self._compute_lease_age_ms() >= overdue_ms:
             self._runtime.request_exit(GaveWay(f"{problem}; {REMEDY}", problem, is_urgent=True))
         await asyncio.sleep(PAUSE_S)
@@ -53,8 +53,9 @@ async def guard_link_while_connecting(setup: StartupInputs, history: NodeHistory
     """
 
     async def guard() -> None:
+        began_ms = read_boottime_ms()
         await asyncio.sleep(2 * RENEWAL_MS / 1000)
-        while not (problem := await _test_link(setup, setup.config)):
+        while not (problem := await _test_link(setup, setup.config, read_boottime_ms() - began_ms)):
             await asyncio.sleep(PAUSE_S)
         history.add("node.gives-way", setup.me.name, f"{problem}; {REMEDY}")
         with suppress(StandfastError, OSError):  # the next daemon tries again
@@ -72,11 +73,12 @@ async def guard_link_while_connecting(setup: StartupInputs, history: NodeHistory
         raise failures.exceptions[0] from None
 
 
-async def _test_link(setup: StartupInputs, cluster: Cluster) -> str:
+async def _test_link(setup: StartupInputs, cluster: Cluster, age_ms: int) -> str:
+    percent = choose_withdrawal_percent(cluster, setup.me.nodeid, age_ms)
     where = str(setup.paths.cluster_conf)
     # Other checks report unresolved names, and a shortage of descriptors, threads or memory.
     with suppress(StandfastError, OSError, RuntimeError, MemoryError):
         return await call_in_thread_with_timeout(
-            lambda: describe_lossy_link(cluster, where, setup.me.nodeid, WITHDRAWAL_PERCENT), PROBES_S_MAX
+            lambda: describe_lossy_link(cluster, where, setup.me.nodeid, percent), PROBES_S_MAX
         )
     return ""
