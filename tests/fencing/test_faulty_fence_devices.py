@@ -37,23 +37,25 @@ def test_device_that_refuses_hangs_or_is_not_reached_leaves_it_to_the_next_metho
 ):
     with grid(3) as rig:
         lab, folder = rig.lab, rig.folder
-        machine = rig.plugs("machine", "vapp2")
+        first, machine = rig.plugs("first", "vapp1"), rig.plugs("machine", "vapp2")
         new, old = rig.plugs("new", "vapp1", "vapp2"), rig.plugs("old", "vapp1", "vapp3")
-        for feed in (machine, new, old):
+        for feed in (first, machine, new, old):
             rig.mains.connect(feed)
+        rig.add(board(ClientSite(lab, "10.1.4.11"), folder / "bmc1", first.path, "vapp1", "right"))
         rig.add(board(ClientSite(lab, "10.1.4.12"), folder / "bmc", machine.path, "vapp2", "right"))
         rig.add(snmp_pdu(ClientSite(lab, "10.1.4.21"), folder / "new", new.path, "private"))
         pdu = rig.add(telnet_pdu(ClientSite(lab, "10.1.4.22"), folder / "old", old.path, f"{CANARY}-pdu"))
         rig.start(
             {
                 "vapp1": '<method name="old"><device name="old" port="1"/></method>'
-                '<method name="new"><device name="new" port="1"/></method>',
+                '<method name="board"><device name="bmc1"/></method>',
                 "vapp2": '<method name="board"><device name="bmc2"/></method>'
                 '<method name="new"><device name="new" port="2"/></method>',
                 "vapp3": '<method name="old"><device name="old" port="2"/></method>',
             },
             f"""<fencedevice name="bmc2" agent="fence_ipmilan" ipaddr="10.1.4.12" login="admin" passwd="wrong" lanplus="1"
  cipher="3"/>
+<fencedevice name="bmc1" agent="fence_ipmilan" ipaddr="10.1.4.11" login="admin" passwd="right" lanplus="1" cipher="3"/>
 <fencedevice name="new" agent="fence_apc_snmp" ipaddr="10.1.4.21" community="private"/>
 <fencedevice name="old" agent="fence_apc" ipaddr="10.1.4.22" login="apc" passwd="{CANARY}-pdu"/>
 """,
@@ -79,7 +81,7 @@ def test_device_that_refuses_hangs_or_is_not_reached_leaves_it_to_the_next_metho
 
         assert outcomes(refused) == [("bmc2", "off", False), ("new", "off", True), ("new", "on", True)]
         assert (far.by, outcomes(far)) == ("vapp2", [("old", "off", True), ("old", "on", True)])
-        assert outcomes(silent) == [("old", "off", False), ("new", "off", True), ("new", "on", True)]
+        assert outcomes(silent) == [("old", "off", False), ("bmc1", "off", True), ("bmc1", "on", True)]
         assert seen == []
         assert {file.name for file in holders(lab.place.directory)} == {"cluster.conf", "1.conf"}
         rig.check_addresses()

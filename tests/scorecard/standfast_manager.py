@@ -18,7 +18,7 @@ from tests.support.waiting import eventually
 
 from standfast.wire.control.protocol import Status
 from standfast.wire.control.replicas import FailoverRisk
-from standfast.wire.health import Problem, Severity
+from standfast.wire.health import Problem, ProblemKind, Severity
 
 
 class Standfast:
@@ -84,7 +84,7 @@ class Standfast:
         status = _read_status(lab.spare)
         return (
             status is not None
-            and all(one.severity >= Severity.HINT for one in status.problems or ())
+            and not _list_faults(status)
             and not any(one.under_way for one in status.services or ())
             and all(one.failover is FailoverRisk.SAFE for one in status.replicas or ())
             and _has_all_members(lab)
@@ -93,7 +93,7 @@ class Standfast:
     def list_failed(self, node: BootedMachine) -> str:
         if (status := _read_status(node)) is None:
             return ""
-        problems = (one for one in status.problems or () if one.severity < Severity.HINT)
+        problems = _list_faults(status)
         names = [name for one in problems for name in (one.subject, *one.subjects, *one.affected)]
         return " ".join((*names, *(one.name for one in status.services or () if one.fail_count)))
 
@@ -127,11 +127,9 @@ class RecipeStandfast(Standfast):
 
     def read_advice(self, node: BootedMachine) -> list[Advice]:
         status = _read_status(node)
-        problems = (status and status.problems) or ()
         return [
             Advice(problem.text, _find_command(problem), problem.remedy.node if problem.remedy else "")
-            for problem in problems
-            if problem.severity < Severity.HINT
+            for problem in (_list_faults(status) if status else ())
         ]
 
 
@@ -151,6 +149,12 @@ def _find_command(problem: Problem) -> str:
         return shlex.join(problem.remedy.command)
     found = re.search(r"\bstandfast( [a-z0-9@=_-]+)+(?=$|[;,])", problem.advice)
     return found[0] if found and not check_command(found[0].split()[1:], is_complete=True) else ""
+
+
+def _list_faults(status):
+    """Return the urgent problems, except that the setup's BMCs have not been drilled."""
+    urgent = (problem for problem in status.problems or () if problem.severity < Severity.HINT)
+    return [problem for problem in urgent if problem.kind != ProblemKind.FENCE_DEVICE_UNTESTED]
 
 
 def _read_status(node: BootedMachine) -> Status | None:

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from standfast.alerting.problem_builder import add_effects, format_names
 from standfast.alerting.service_problems import NodeEffect
+from standfast.conf.fencing.fence_effects import can_be_miswired
 from standfast.wire.control.fencing import FenceReport, Proof
 from standfast.wire.control.protocol import NodeState, NodeStatus, Status
 from standfast.wire.health import (
@@ -84,7 +85,11 @@ def build_device_problem(node: str, device: str, state: str, cause: str, text: s
 
 
 def find_unproven_fencing(fencing: FenceReport) -> Iterator[Problem]:
-    """Yield a problem for each member whose fencing is not configured or not known to work."""
+    """Yield a problem for each member whose fencing is not configured or not known to work.
+
+    An undrilled power device is a risk: it may switch another machine, while this one's services start elsewhere.
+    """
+    powered = {(path.victim, path.path.method) for path in fencing.paths if can_be_miswired(path.path.agent)}
     checked = {path.victim for path in fencing.paths}
     failed = {(path.victim, path.path.method) for path in fencing.paths if path.path.proof is Proof.FAILED}
     for node in fencing.nodes if len(fencing.nodes) > 1 else ():
@@ -105,6 +110,7 @@ def find_unproven_fencing(fencing: FenceReport) -> Iterator[Problem]:
             for method in node.methods
             if method.proof is Proof.UNPROVEN and (node.name, method.name) not in failed
         ]
+        risky = [name for name in undrilled if (node.name, name) in powered]
         if not node.has_methods:
             yield replace(
                 base,
@@ -118,7 +124,7 @@ def find_unproven_fencing(fencing: FenceReport) -> Iterator[Problem]:
             )
         elif not node.member or fencing.wait_state != "none":
             continue
-        elif node.needs_watchdog_drill:
+        elif node.needs_watchdog_drill and not risky:
             yield replace(
                 base,
                 text=f"the watchdog of {node.name} is unproven: no drill has shown that it resets the node",
@@ -140,7 +146,8 @@ def find_unproven_fencing(fencing: FenceReport) -> Iterator[Problem]:
         elif node.name in checked and undrilled:
             yield replace(
                 base,
-                text=f'fence method "{undrilled[0]}" of {node.name} has not passed a drill',
+                severity=Severity.DANGER if risky else Severity.HINT,
+                text=f'fence method "{(risky or undrilled)[0]}" of {node.name} has not passed a drill',
                 state="fencing has not passed a drill",
                 risk="a failover may not happen, or a service may run twice if the wrong machine is switched off",
                 cure=("standfast", "fence", "drill", node.name, "--yes"),

@@ -269,7 +269,7 @@ def check_daemon(facts: NodeFacts) -> Iterator[Finding]:
         # Missing devices have a check of their own, which also works without a daemon.
         if problem.place.page == "fencing" and is_urgent and problem.kind != ProblemKind.FENCE_DEVICE_MISSING:
             yield Finding(
-                Grade.ERROR,
+                Grade.WARNING if problem.kind == ProblemKind.FENCE_DEVICE_UNTESTED else Grade.ERROR,
                 "fencing",
                 summarize_problem(problem),
                 describe_remedy(problem) or "see: standfast status",

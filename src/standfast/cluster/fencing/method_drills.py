@@ -19,7 +19,9 @@ from standfast.conf.fencing.drill_result import (
     compute_method_digest,
     list_tested_settings,
 )
-from standfast.conf.model import Cluster, ClusterNode, FenceMethod
+from standfast.conf.fencing.fence_effects import DeviceKind, can_be_miswired, get_fence_effect
+from standfast.conf.model import Cluster, ClusterNode, FenceMethod, FenceStep
+from standfast.fencing.device_trust import compute_outlet_digest
 from standfast.ids import NodeId
 from standfast.wire.control.fencing import MethodReport, Proof
 from standfast.wire.protocol_versions import METHOD_DRILLS_SINCE
@@ -54,6 +56,34 @@ def list_method_reports(state: ClusterState, node: ClusterNode) -> tuple[MethodR
     return tuple(reports)
 
 
+def find_undrilled_power_method(state: ClusterState, node: ClusterNode) -> FenceMethod | None:
+    """Return the first method of a node that awaits its drill, and may switch another machine until then."""
+    reports = list_method_reports(state, node) if state.protocol >= METHOD_DRILLS_SINCE else ()
+    undrilled = (node.methods[report.number] for report in reports if report.proof is Proof.UNPROVEN)
+    return next((m for m in undrilled if any(can_be_miswired(step.agent) for step in m.steps)), None)
+
+
+def join_undrilled_outlets(state: ClusterState | None, node: ClusterNode) -> ClusterNode:
+    """Return a node as it must be fenced: a method of outlets also switches the node's other outlets, until it is drilled.
+
+    Outlets in separate methods usually feed separate power supplies, and cutting one of those stops nothing.
+    """
+    outlets = [step for method in node.methods for step in method.steps if _is_outlet(step)]
+
+    def join(method: FenceMethod) -> FenceMethod:
+        drill = None if state is None else find_drill_result(state, node.nodeid, method)
+        if not method.steps or not all(map(_is_outlet, method.steps)) or (drill and not drill.failure):
+            return method
+        devices = {compute_outlet_digest(step): step.device for step in reversed(outlets)}
+        own = set(map(compute_outlet_digest, method.steps))
+        others = (
+            s for s in outlets if (key := compute_outlet_digest(s)) not in own and devices[key] == s.device
+        )
+        return replace(method, steps=(*method.steps, *dict.fromkeys(others)))
+
+    return replace(node, methods=tuple(map(join, node.methods)))
+
+
 def find_slowest_cut_ms(state: ClusterState, nodeid: NodeId) -> int:
     """Return the longest time that a drilled method has taken to power this node off, or 0 if none has."""
     results = (find_drill_result(state, nodeid, method) for method in _list_methods(state.config, nodeid))
@@ -84,6 +114,10 @@ def forget_outdated_drills(state: ClusterState, new: Cluster) -> ClusterState:
                 state, node.nodeid, (results[digest] for digest in sorted(kept & results.keys()))
             )
     return state
+
+
+def _is_outlet(step: FenceStep) -> bool:
+    return get_fence_effect(step).kind is DeviceKind.OUTLET
 
 
 def _list_methods(config: Cluster, nodeid: NodeId) -> tuple[FenceMethod, ...]:

@@ -17,6 +17,7 @@ from standfast.cluster.fencing.fence_waivers import (
     list_releasable_services,
     requires_fencing,
 )
+from standfast.cluster.fencing.method_drills import find_undrilled_power_method
 from standfast.cluster.fencing.power_probe import plan_member_probe
 from standfast.cluster.forecast import storage_forecast
 from standfast.cluster.forecast.dry_run import DryRunCluster
@@ -175,7 +176,8 @@ def _forecast_node_loss(
     risk = _describe_fencing_risk(state, lost, fence_forecast)
     if outcomes and not risk and not is_link_failure:
         risk = _describe_fallback(state, lost, left, missed_ms)
-    text = "; ".join(filter(None, (*notes, probe, risk)))
+    doubt = _describe_missing_drill(state, lost) if outcomes and fence_forecast.ms is not None else ""
+    text = "; ".join(filter(None, (*notes, probe, risk, doubt)))
     delay_s, pause_ms = state.config.fence_daemon.post_fail_delay_s, None
     if paused and delay_s is not None and fence_forecast.ms is not None:
         pause_ms = missed_ms + 1000 * delay_s + fence_forecast.ms
@@ -205,6 +207,17 @@ def _describe_fencing_risk(state: ClusterState, lost: NodeId, fence_forecast: Fe
     return (
         f"if {_describe_shared_failure(name, kind)}, so does its fence device: its services then wait until an operator "
         f"confirms that it is off, with: standfast fence confirm {name}; add a second fence method"
+    )
+
+
+def _describe_missing_drill(state: ClusterState, lost: NodeId) -> str:
+    node = state.node(lost)
+    if node is None or not is_node_fencing_required(state, lost):
+        return ""
+    if (method := find_undrilled_power_method(state, node)) is None:
+        return ""
+    return (
+        f'method "{method.name}" may not stop {node.name}; prove it with: standfast fence drill {node.name}'
     )
 
 

@@ -11,7 +11,9 @@ from standfast.cluster.fencing.distrusted_devices import (
 )
 from standfast.cluster.fencing.method_drills import (
     find_slowest_cut_ms,
+    find_undrilled_power_method,
     forget_outdated_drills,
+    join_undrilled_outlets,
     list_method_reports,
     record_drill_result,
 )
@@ -24,6 +26,7 @@ from standfast.conf.model import FenceMethod, FenceStep
 from standfast.fencing.device_checks import CheckReport
 from standfast.fencing.requested_fencing import Cut
 from standfast.wire.control.fencing import FencePath, Proof
+from standfast.wire.health import Severity
 from standfast.wire.reasons import NO_REASON
 
 
@@ -108,6 +111,31 @@ def test_drill_proves_only_its_own_method(daemon):
 def test_proof_belongs_to_the_settings_of_the_method(daemon, methods, proofs):
     state = drill(configure(daemon.session.state, BMC, PDU), BMC, PDU)
     assert list_proofs(configure(state, *methods)) == proofs.split()
+
+
+@pytest.mark.parametrize(
+    ("agent", "severity"),
+    [("ipmilan", Severity.DANGER), ("aws", Severity.DANGER), ("scsi", Severity.HINT), ("lab", Severity.HINT)],
+)
+def test_undrilled_power_device_is_a_risk_in_the_status_and_in_the_forecast(daemon, agent, severity):
+    method = build_method("first", agent)
+    state = configure(daemon.session.state, method)
+    problems = find_unproven_fencing(get_report(daemon, state))
+    assert [problem.severity for problem in problems if problem.node == "node3"] == [severity]
+    assert (find_undrilled_power_method(state, state.node(3)) == method) is (severity is Severity.DANGER)
+    assert find_undrilled_power_method(drill(state, method), state.node(3)) is None
+
+
+def test_outlets_in_separate_methods_are_switched_together_until_a_drill_proves_one_alone(daemon):
+    def list_devices(state):
+        return [[s.device for s in m.steps] for m in join_undrilled_outlets(state, state.node(3)).methods]
+
+    left, right = (build_method(ip, "apc_snmp", ip=ip, plug="3") for ip in ("left", "right"))
+    left_by_ssh = build_method("ssh", "apc", ip="left", plug="3")
+    state = configure(daemon.session.state, BMC, left, right, left_by_ssh)
+    assert list_devices(state) == [["bmc"], ["left", "right"], ["right", "left"], ["ssh", "right"]]
+    assert list_devices(drill(state, left, failure="it kept running"))[1] == ["left", "right"]
+    assert list_devices(drill(state, left))[1:3] == [["left"], ["right", "left"]]
 
 
 def test_machine_that_takes_the_place_of_a_removed_node_is_unproven(daemon):

@@ -116,6 +116,13 @@ def get_fence_effect(step: FenceStep) -> FenceEffect:
     return _EFFECTS.get(agent, _UNKNOWN)
 
 
+def can_be_miswired(agent: str) -> bool:
+    """Return True if an agent is known to switch real power, so that a wrong address or plug stops another machine."""
+    name = agent.rpartition("/")[2]
+    effect = _EFFECTS.get(name, _UNKNOWN)
+    return effect.is_known and effect.proof is OffProof.STATUS and effect.may_power_on and name != "fence_lab"
+
+
 def find_shared_failure(node: ClusterNode) -> DeviceKind | None:
     """Return BMC or HYPERVISOR if one failure can take down both a node and all its fence methods, otherwise None.
 

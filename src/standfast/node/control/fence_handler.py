@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from standfast.cluster.explanation.fence_status import build_fence_report
 from standfast.cluster.fencing.distrusted_devices import list_distrusted_devices
+from standfast.cluster.fencing.method_drills import join_undrilled_outlets
 from standfast.cluster.membership import get_incarnation
 from standfast.cluster.participant import Participant
 from standfast.cluster.state import (
@@ -287,7 +288,7 @@ class FenceHandler:
         )
         armed = add_watchdog_arguments(
             session.config,
-            node,
+            node if call.drill else join_undrilled_outlets(state, node),
             0,
             sender=session.me.name if is_revoked else "",
             objection="" if state is None else explain_unusable_watchdog(state, node),

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 from standfast.cluster.fencing.fence_lease import explain_unsafe_wait
+from standfast.cluster.fencing.method_drills import join_undrilled_outlets
 from standfast.cluster.participant_events import Event, FenceAttemptEnded
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.model import ClusterNode
@@ -187,7 +188,7 @@ class FenceAttemptRunner:
             return None, (), f"{name} and its fence devices are no longer in cluster.conf"
         node = add_watchdog_arguments(
             state.config,
-            node,
+            join_undrilled_outlets(state, node),
             victim.watchdog_ms,
             sender=state.name_of(self._me),
             credit_s=credit_s,

@@ -14,6 +14,7 @@ from pathlib import Path
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.cluster.fencing.method_drills import join_undrilled_outlets
 from standfast.cluster.state import ClusterState, MemberStatus
 from standfast.conf.model import ClusterNode
 from standfast.decoding import UnreadableError
@@ -192,7 +193,9 @@ class PowerOnRecovery:
     async def _resume_power_on(
         self, record: FenceRecord, node: ClusterNode, own_name: str, cancel: asyncio.Future[None]
     ) -> None:
-        done = await self._devices.restore_power(node, record.runs, cancel)
+        done = await self._devices.restore_power(
+            join_undrilled_outlets(self._state, node), record.runs, cancel
+        )
         text = f"{own_name} switched it on" if done.ok else f"it was not switched on again: {done.text}"
         self._history.add("fence.power-on-resumed", node.name, text)
         self._record_power_on_outcome(replace(record, runs=(*record.runs, *done.runs)), f"; {text}")
