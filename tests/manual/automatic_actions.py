@@ -176,8 +176,7 @@ def _list_withdrawals() -> Iterator[Row]:
         "token",
     )
     yield (
-        f"A node with a watchdog lease stalls the cluster, and loses {WITHDRAWAL_PERCENT}% of its probes to other nodes, "
-        f"or later {LATE_WITHDRAWAL_PERCENT}%",
+        f"A node with a lease stalls the cluster, and loses {WITHDRAWAL_PERCENT}% of its probes (later {LATE_WITHDRAWAL_PERCENT}%)",
         action,
         "corosync's detection time at most, from its last lease",
         "token",

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
+from standfast.conf.fencing.fence_agent_quirks import WATCHDOG
 from standfast.conf.syntax.parse import parse
 from standfast.errors import UnreachableError
 from standfast.linux.waiting import poll
@@ -139,7 +140,7 @@ def _query_outcome(ask: Ask, text: str, unknown: Undetermined) -> Updated | Reje
 
 def _complete_as_daemon(ask: Ask, old: int, text: str) -> str:
     """Return what the daemon makes of a text that replaces version `old` without a plan. Raises UnreachableError."""
-    base = ask(GetConfig(old))
+    base = ask(GetConfig(old)) if WATCHDOG in text else None
     if not isinstance(base, StoredConfig) or base.document is None:
         return text
     return complete_watchdog_timers(base.document, text)

@@ -43,6 +43,13 @@ def test_version_that_lost_or_never_arrived_can_be_retried(answers: tuple[Answer
     assert outcome.is_outdated
 
 
+def test_version_to_which_the_daemon_has_added_the_watchdog_timers_is_a_success() -> None:
+    device = '<fencedevices><fencedevice name="wd" agent="fence_watchdog" lease="1"/></fencedevices>'
+    text = TEXT.replace("/>", f">{device}</cluster>")
+    stored = replace(STORED, document=text.replace('lease="1"', 'lease="1" lease_margin="auto"'))
+    assert submit_config(answer_in_turn(DIED, AFTER, stored, STORED), text) == Updated(old=4, new=6)
+
+
 def test_version_number_alone_does_not_prove_success() -> None:
     earlier_release = Failure(code="call-unreadable", text="malformed request")
     assert submit_config(answer_in_turn(DIED, AFTER, earlier_release), TEXT) == Undetermined(6, DIED)
