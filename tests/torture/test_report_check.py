@@ -62,3 +62,12 @@ def test_planned_outage_before_the_next_write_is_not_the_kill(ended_ms: int, is_
     planned = OUTAGE | {"from_ms": 99_900, "until_ms": ended_ms, "is_planned": True}
     report = {"until_ms": 200_000, "outages": [planned, OUTAGE], "unknown": []}
     assert (find_mismatch(KILLED, "service:a", report, POWER_OFF) == "") == is_accepted
+
+
+@pytest.mark.parametrize(("daemon_back_ms", "is_accepted"), [(137_000, True), (105_000, False)])
+def test_crash_without_a_daemon_may_go_unnoticed_until_its_next_check(daemon_back_ms, is_accepted) -> None:
+    crashed = Gap("script1", "vapp1", 100.0, 160.0, "crash")
+    outage = OUTAGE | {"from_ms": 140_000, "until_ms": 160_000}
+    unknown = {"service": "service:a", "from_ms": 90_000, "until_ms": daemon_back_ms}
+    report = {"until_ms": 200_000, "outages": [outage], "unknown": [unknown]}
+    assert (find_mismatch(crashed, "service:a", report, POWER_OFF) == "") == is_accepted

@@ -85,11 +85,14 @@ def find_mismatch(gap: Gap, service: str, report: Report, injections: Sequence[I
     ended_s = gap.from_s if gap.end else min(gap.from_s + WRITE_INTERVAL_S, gap.until_s)
     first = next((one for one in outages if _get_span_s(one, report)[1] > ended_s), None)
     # A crash goes unnoticed if something else stops the service before the next status check.
+    # No check runs while the node has no daemon.
+    unchecked = (_get_span_s(period, report) for period in unknown)
+    checked_from_s = max((end for begin, end in unchecked if begin <= gap.from_s <= end), default=gap.from_s)
     is_overtaken = (
         gap.end == "crash"
         and first is not None
         and not first["is_failure"]
-        and first["from_ms"] / 1000 < gap.from_s + CHECK_INTERVAL_S
+        and first["from_ms"] / 1000 < checked_from_s + CHECK_INTERVAL_S
     )
     if first is not None and is_overtaken:
         spans.append((gap.from_s, first["from_ms"] / 1000))
