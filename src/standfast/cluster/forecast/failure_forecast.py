@@ -32,6 +32,7 @@ from standfast.conf.fencing.race import has_delay
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.conf.messaging import QuorumDisk
 from standfast.conf.policy_model import Role
+from standfast.fencing.device_trust import is_power_device
 from standfast.fencing.power_probe import compute_suspicion_ms
 from standfast.ids import NodeId, ServiceName
 from standfast.membership.disk_election import rank_partition
@@ -236,6 +237,8 @@ def _describe_fallback(state: ClusterState, lost: NodeId, left: Collection[NodeI
         if forecast.is_known
         else f"after {seconds} s plus the first method's timeout"
     )
+    if state.config.two_node and any(map(is_power_device, method.steps)):
+        when += ", and a wait for its turn in the fence race"
     return (
         f'if {_describe_shared_failure(state.name_of(lost), kind)}, method "{method.name}" fences it {when}'
     )

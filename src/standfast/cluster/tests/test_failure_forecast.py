@@ -123,6 +123,7 @@ def test_board_without_power_is_named_beside_the_fates() -> None:
     state = with_device(known_after("service web", "begin"), "fence_ipmilan")
     (failure,) = forecast_node_failure(state, ONE, missed_ms=0).failures
     assert "node1 loses all power" in failure.text
+    assert failure.text.endswith("may not stop node1; prove it with: standfast fence drill node1")
 
 
 @pytest.mark.parametrize(
@@ -143,6 +144,9 @@ def test_fallback_of_a_board_has_its_own_time(agent: str, when: str) -> None:
     if plan := find_plan(state.config, ONE):  # as long as with the watchdog alone
         when = when.format(reset_s=round(plan.reset_ms / 1000))
     assert f'if node1 loses all power, method "second" fences it {when}' in failure.text
+    pair = replace(state, config=replace(state.config, two_node=True))
+    (in_pair,) = forecast_node_failure(pair, ONE, missed_ms=missed_ms).failures
+    assert ["its turn" in found.text for found in (failure, in_pair)] == [False, agent == "fence_apc"]
 
 
 def test_of_two_nodes_that_lose_each_other_the_one_with_services_continues() -> None:
