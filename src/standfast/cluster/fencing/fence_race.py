@@ -40,7 +40,7 @@ from standfast.ids import NodeId
 from standfast.wire.reasons import DAEMON_HUNG, ReasonCode
 
 HEAD_START_MS = 10_000  # BMCs take up to 8 s from the command to the cut
-DRILL_MARGIN_MS = 2_000  # added to a device's measured time, since the nodes do not notice a loss at once
+DRILL_MARGIN_MS = 2_000  # added to a device's measured time
 OLDER_PEER_WAIT_MS = 3_000  # how long the previous release waits when it goes second
 
 
@@ -88,9 +88,12 @@ def decide_fence_race(
 
 
 def compute_head_start_ms(state: ClusterState) -> int:
-    """Return how long the second node waits for the first, unless a fence device reports that one as off."""
+    """Return how long the second node waits for the first, unless a fence device reports that one as off.
+
+    If a link fails in one direction only, the node that still hears its peer notices the loss one token timeout later.
+    """
     drilled_ms = max(find_slowest_cut_ms(state, node.nodeid) for node in state.config.nodes)
-    return max(HEAD_START_MS, drilled_ms + DRILL_MARGIN_MS)
+    return max(HEAD_START_MS, drilled_ms + state.config.token_ms + DRILL_MARGIN_MS)
 
 
 def _create_turn(head_start_ms: int, delay_ms: int, *, is_first: bool, is_required: bool) -> Turn:

@@ -166,7 +166,7 @@ def test_late_nodes_take_turns_after_a_punctual_fencing_has_ended(bmc, firsts_ms
     assert turns == [Turn(first_ms, 30_000) for first_ms in firsts_ms]
 
 
-@pytest.mark.parametrize(("cut_ms", "wait_ms"), [(500, 10_000), (8_000, 10_000), (14_000, 16_000)])
+@pytest.mark.parametrize(("cut_ms", "wait_ms"), [(500, 10_000), (5_000, 10_000), (8_000, 13_000)])
 def test_drill_of_a_slow_device_lengthens_the_head_start(cut_ms: int, wait_ms: int) -> None:
     node = Node(SECOND)
     result = DrillResult(digest=compute_method_digest(node.state.node(SECOND).methods[1]), cut_ms=cut_ms)
