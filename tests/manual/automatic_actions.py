@@ -175,8 +175,9 @@ def _list_withdrawals() -> Iterator[Row]:
         f"{WITHDRAWAL_CHECKS} checks, a token timeout apart",
         "token",
     )
+    loss = f"{WITHDRAWAL_PERCENT}% of its probes (later {LATE_WITHDRAWAL_PERCENT}%)"
     yield (
-        f"A node with a lease stalls the cluster, and loses {WITHDRAWAL_PERCENT}% of its probes (later {LATE_WITHDRAWAL_PERCENT}%)",
+        f"A node with a lease stalls the cluster, and loses {loss}",
         action,
         "corosync's detection time at most, from its last lease",
         "token",

@@ -108,7 +108,7 @@ def is_loss_steady(results: Sequence[ProbeResult]) -> bool:
     )
 
 
-def must_yield_path(nodeid: NodeId, peer: NodeId, ring: Collection[NodeId]) -> bool:
+def must_yield_path(nodeid: NodeId, peer: NodeId, ring: Collection[int]) -> bool:
     """Return True if this end of a lossy path withdraws, given the ring of a third node.
 
     That is the end outside the ring, as after a broken link, or else the one with the higher ID. Once it has withdrawn,

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
+from standfast.conf.edit.watchdog_edits import complete_watchdog_timers
 from standfast.conf.fencing.fence_agent_quirks import WATCHDOG
 from standfast.conf.syntax.parse import parse
 from standfast.errors import UnreachableError
@@ -20,7 +21,6 @@ from standfast.wire.control.config import (
 )
 from standfast.wire.control.config_plan import Plan
 from standfast.wire.control.protocol import Answer, Failure, GetStatus, Status
-lazy from standfast.conf.edit.watchdog_edits import complete_watchdog_timers
 
 RECONNECT_S_MAX = 15.0  # how long to wait for a daemon that has dropped the connection
 
