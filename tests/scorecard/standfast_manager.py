@@ -151,7 +151,7 @@ def _find_command(problem: Problem) -> str:
     return found[0] if found and not check_command(found[0].split()[1:], is_complete=True) else ""
 
 
-def _list_faults(status):
+def _list_faults(status: Status) -> list[Problem]:
     """Return the urgent problems, except that the setup's BMCs have not been drilled."""
     urgent = (problem for problem in status.problems or () if problem.severity < Severity.HINT)
     return [problem for problem in urgent if problem.kind != ProblemKind.FENCE_DEVICE_UNTESTED]
