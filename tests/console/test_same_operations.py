@@ -130,6 +130,7 @@ EXCUSED = {
     **dict.fromkeys(
         ("fence watchdog enable", "fence watchdog disable"), "it needs three nodes with watchdogs"
     ),
+    "resource restart": "it changes no state that the front ends could be compared by",
     "service reload": "it needs a server that can reload, and these services are scripts",
     **dict.fromkeys(("replica adopt", "replica mirror", "replica promote", "replica reseed"), _DATA),
     **dict.fromkeys(

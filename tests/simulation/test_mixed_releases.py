@@ -36,6 +36,7 @@ PLAIN_FAMILIES = [
     for family in ScenarioFamily
     if family
     not in ("watchdog", "qdisk", "locks", "clones", "maintenance", "replication", "probe", "stop", "requires")
+    and family != "jobs"
 ]
 SEEDS = int(os.environ.get("STANDFAST_MIXED_SEEDS", "4"))  # for each kind
 SETTING = ("nodes 1 2 3", "service web", "service db", "service mail depend=db")

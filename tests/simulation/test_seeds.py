@@ -36,6 +36,7 @@ BATCHES = {
     ScenarioFamily.DEVICES: (10, 4),
     ScenarioFamily.GUESTS: (8, 3),
     ScenarioFamily.LOCKS: (10, 3),
+    ScenarioFamily.JOBS: (5, 4),
     ScenarioFamily.QDISK: (7, 3),
     ScenarioFamily.NOTES: (7, 3),
     ScenarioFamily.PARTS: (7, 3),
@@ -75,6 +76,9 @@ def check_coverage(family: ScenarioFamily, results: list[Result]) -> None:
             assert total["power probe: requests"] > total["power probe: found off"] > 0
         case ScenarioFamily.LOCKS:
             assert all(result.counts["locks: granted"] for result in results)
+        case ScenarioFamily.JOBS:
+            assert total["jobs: begun"]
+            assert total["jobs: refused"]
         case ScenarioFamily.CLONES:
             assert total["roles: promote done"]
         case ScenarioFamily.OPERATIONS:

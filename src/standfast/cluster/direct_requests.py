@@ -13,7 +13,9 @@ from standfast.cluster.node_removal import apply_removal_request
 from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.replicas.requests import apply_replica_request
 from standfast.cluster.services.debug_request import apply_debug_request
-from standfast.cluster.state import ClusterState, DebugStartRequest, RemovalRequest
+from standfast.cluster.state import ClusterState, DebugStartRequest, JobRequest, RemovalRequest
+from standfast.cluster.store.stored_jobs import apply_job_request
+from standfast.wire.control.jobs import get_job_name
 from standfast.wire.control.replicas import ACTION_VERBS
 
 
@@ -34,6 +36,11 @@ DIRECT_REQUESTS: Mapping[type, DirectRequestKind] = {
         apply=apply_debug_request,
         get_subject=lambda _state, request: request.service,
         describe=lambda _request, name: f"debug-start {name}",
+    ),
+    JobRequest: DirectRequestKind(
+        apply=apply_job_request,
+        get_subject=lambda _state, request: f"cron:{get_job_name(request.job)}",
+        describe=lambda _request, name: f"record a run of {name}",
     ),
     RemovalRequest: DirectRequestKind(
         apply=apply_removal_request,

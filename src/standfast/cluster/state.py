@@ -157,6 +157,16 @@ class DebugStartRequest(Struct, frozen=True, tag=True, kw_only=True):
     service: ServiceName
 
 
+class JobRequest(Struct, frozen=True, tag=True, kw_only=True):
+    """A request to replace the record of a scheduled job, provided that it still is `previous`."""
+
+    id: str
+    asked_by: NodeId
+    job: str
+    previous: str
+    record: str
+
+
 class LeaveRequest(Struct, frozen=True, tag=True, kw_only=True):
     """A request that node `asked_by` leave the cluster cleanly.
 
@@ -287,7 +297,7 @@ class DrainRequest(Struct, frozen=True, tag=True, kw_only=True):
 QuorumRequest = ExpectedRequest | VotesRequest
 """Requests that change votes. ExpectedRequest vouches for absent nodes and is also accepted without quorum."""
 
-DirectRequest = ReplicaRequest | RemovalRequest | DebugStartRequest
+DirectRequest = ReplicaRequest | RemovalRequest | DebugStartRequest | JobRequest
 """Requests with a row in cluster/direct_requests.py."""
 
 OperatorRequest = (

@@ -87,7 +87,6 @@ PCS_EQUIVALENTS = {
     "resource relations": "constraint list",
     "resource relocate": "service move",
     "resource remove": "service delete",
-    "resource restart": "service restart",
     "resource safe-disable": "service disable",
     "resource show": "service show",
     "resource start": "service enable",
@@ -226,7 +225,6 @@ NOTES = {
     "fence test": 'To power a node off for a test, use "standfast fence drill".',
     "exec": "It puts each node in standby for its turn; to run a command without that, use ssh.",
     "resource failover": 'To test the failover of all services, use "standfast cluster test".',
-    "resource restart": "It restarts the whole service; a single resource cannot be restarted.",
     "resource disable": "It stops the whole service; a single resource cannot be disabled.",
     "resource copy": 'Pass its settings to "standfast service create", or duplicate it in "standfast config edit".',
     **dict.fromkeys(

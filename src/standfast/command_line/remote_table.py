@@ -81,6 +81,7 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast service disable", _INTERRUPTION),
     ("standfast service restart", _INTERRUPTION),
     ("standfast service reload", RemoteForm(_SERVICE, "<service> --force --yes --json", dry_run="-n")),
+    ("standfast resource restart", RemoteForm(_SERVICE, "<service> <resource> --force --yes --json", dry_run="-n")),
     ("standfast service cleanup", RemoteForm(_SERVICE, f"<service> --all {_CHANGE}", dry_run="-n")),
     ("standfast service repair", _SERVICE_OPERATION),
     ("standfast service check", RemoteForm(_SERVICE, "<service> --accept --json")),

@@ -154,6 +154,7 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("resource set", "Change a resource's parameters, monitor interval or timeouts"),
         ("resource move", "Move a resource to another service, or change its start order"),
         ("resource remove", "Stop a resource and remove it from its service"),
+        ("resource restart", "Restart one resource while the rest of its service runs", "standfast.cli.services.reload"),
         ("constraint", "Prefer nodes, and colocate, separate or order services", "standfast.cli.admin.placement"),
         ("constraint list", "List the constraints"),
         ("constraint add", "Add a constraint to a service"),

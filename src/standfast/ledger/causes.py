@@ -11,9 +11,11 @@ from standfast.ledger.inferred_causes import infer_service_cause
 from standfast.ledger.line_fields import get_reason
 from standfast.ledger.service_state import STATES, UP
 from standfast.wire.ledger import (
+    CALL_RECEIVED,
     DAEMON_STARTED,
     PARTS_RUN,
     PARTS_STOP,
+    REQUESTED_RESTART,
     STOPPED_ALONE,
     WAIT_ENDED,
     Cause,
@@ -128,6 +130,10 @@ def _find_direct_cause(line: LedgerLine, lines: Sequence[LedgerLine], at: int) -
         return _find_daemon_exit(line, lines, at)
     if line.event == STOPPED_ALONE:
         return _find_quorum_loss(line, lines)
+    if line.event == PARTS_STOP and line.detail == REQUESTED_RESTART:
+        return find_last_index(
+            lines, at, lambda earlier: (earlier.event, earlier.subject) == (CALL_RECEIVED, line.subject)
+        )
     if line.event == PARTS_STOP:
         return _find_applied_activation(line, lines, at)
     if line.event.startswith("service."):

@@ -253,7 +253,8 @@ def build_timeline(incident: Incident, lines: Sequence[ledger.LedgerLine], servi
             end_ms = ends.get(get_configured_name(ServiceName(line.subject)), -1)
             is_own = line.event in _SERVICE_EVENTS and (end_ms is None or line.at_ms <= end_ms)
             if line.event == ledger.PARTS_STOP and is_own:
-                steps.append(Step(line.at_ms, f"{label_instance(line.subject)} stops its changed resources"))
+                stopped = line.text if line.detail == ledger.REQUESTED_RESTART else "its changed resources"
+                steps.append(Step(line.at_ms, f"{label_instance(line.subject)} stops {stopped}"))
             elif (is_own and not (line.wait and is_copy(line.subject))) or line.subject in items:
                 steps.append(Step(line.at_ms, shorten_names(describe_step(line, ""))))
     return sorted(steps, key=lambda step: step.at_ms)

@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 import tomlkit
 
 from standfast.alerting.alert_settings import AlertSettings, parse_alert_settings, read_settings_text
+from standfast.alerting.mail_settings import MailSettings
 from standfast.cli.admin.arguments import REQUIRED_SETTINGS, SETTINGS, parse_settings, print_listing
 from standfast.cli.cluster.operation import OPERATION_OPTIONS, CommandRun, run_command
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
@@ -17,6 +18,7 @@ from standfast.linux.programs import query_program
 from standfast.operations.cluster import preflight
 from standfast.operations.cluster.context import describe_action
 from standfast.operations.cluster.transport import NodeAccess
+from standfast.text import replace_unprintable
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.steps.node_steps import ALERTS_FILE, InstallAlerts
 
@@ -81,6 +83,10 @@ def remove_receiver(text: str, kind: str, settings: Mapping[str, str]) -> str:
     "      recipients=operators@example.com",
 )
 def _add_receiver(args: Invocation) -> int:
+    for word in args.setting if args.kind == "mail" else ():
+        key, at, file = word.partition("@")
+        if at and "=" not in key and key not in MailSettings.__struct_encode_fields__ and "/" not in file:
+            raise UsageError(f'"{replace_unprintable(word)}" is not a setting; use recipients=ADDRESS')
     settings = parse_settings(args, args.setting)
     return _change_alerts(args, lambda text: add_receiver(text, args.kind, settings))
 

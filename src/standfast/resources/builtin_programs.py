@@ -145,7 +145,7 @@ CRON = AgentDeclaration(
         _COMMAND,
         Parameter(
             "path",
-            "Directory on the service's disk for the job's state; required unless inherited",
+            "Not needed; a directory for a copy of the job's state, which release 0.4.0 reads",
             inherit="mountpoint",
         ),
         Parameter("user", "User to run as (default: root)"),
@@ -163,7 +163,7 @@ CRON = AgentDeclaration(
     rules={
         "command": require_for_start(check_command),
         "interrupted": make_choice_rule(ParameterRole.START, "again skip"),
-        "path": require_for_start(PATH),
+        "path": Rule(ParameterRole.START, PATH),
         "shutdown_wait": WAIT,
     },
     is_overridable=True,

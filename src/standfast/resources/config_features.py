@@ -9,12 +9,13 @@ from collections.abc import Iterator, Mapping
 
 from msgspec import Struct
 
-from standfast.conf.model import Cluster
+from standfast.conf.model import Cluster, walk_resources
 from standfast.conf.service_attributes import list_later_attributes_in_use
 from standfast.ids import ServiceName
 from standfast.resources.endpoint import Endpoint
 from standfast.wire.protocol_versions import (
     SAFE_DEFAULTS_SINCE,
+    STORED_JOBS_SINCE,
 )
 
 
@@ -32,6 +33,8 @@ def list_config_features(
     """Yield the features that a configuration uses. `endpoints` are its endpoints, which the daemon has cached."""
     for attribute in list_later_attributes_in_use(config.rm.services):
         yield ConfigFeature(attribute.since, f"sets {attribute.usage or attribute.name}")
+    if _has_job_without_path(config):
+        yield ConfigFeature(STORED_JOBS_SINCE, "has a cron resource without a path", "give it a path first")
     addresses = (endpoint.address for of_service in endpoints.values() for endpoint in of_service)
     if any(address and address.is_implied for address in addresses):
         yield ConfigFeature(SAFE_DEFAULTS_SINCE, "has an endpoint without a host", "name its host first")
@@ -39,3 +42,14 @@ def list_config_features(
         yield ConfigFeature(
             SAFE_DEFAULTS_SINCE, "has a built-in replication check", "give it a command first"
         )
+
+
+def _has_job_without_path(config: Cluster) -> bool:
+    """Return True if a cron resource neither has a `path` nor can inherit one. References count as having one."""
+    defaults = config.rm.resource_defaults
+    return not any(element.type == "cron" and element.get("path") for element in defaults) and any(
+        child.type == "cron"
+        and not any((child.get("path"), child.get("ref"), parent.get("mountpoint"), parent.get("ref")))
+        for parent in walk_resources(service.element for service in config.rm.services)
+        for child in parent.children
+    )

@@ -17,3 +17,4 @@ SAFE_DEFAULTS_SINCE = 8  # blocked stops are fenced, hangs are recovered, and se
 METHOD_DRILLS_SINCE = 8  # a drill tests a chosen fence method, and its result is stored
 ORDERLY_QUORUM_END_SINCE = 8  # all services stop before the departure that ends the quorum
 LEASE_SUSPENSION_SINCE = 8  # maintenance mode disarms the watchdog leases
+STORED_JOBS_SINCE = 8  # the last run of a scheduled job is in the durable store

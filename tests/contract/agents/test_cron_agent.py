@@ -1,4 +1,4 @@
-"""A job at its times. A second start stands for the next node: all that it knows is in the job's memory."""
+"""A job at its times. No daemon starts this agent, so it keeps the job's state in the file in its `path`."""
 
 import json
 import os
@@ -126,7 +126,8 @@ def test_stop_lets_a_run_end(cron: Cron) -> None:
     os.kill(
         main_process(cron.bench, "cron"), signal.SIGTERM
     )  # as the stop does, which would keep this test waiting
-    assert cron.agent("status") == (0, "")
+    status, text = cron.agent("status")
+    assert (status, f'"summary":"job one began {_THEN:%b} 1 00:00 on ' in text) == (0, True), text
     (cron.folder / "hold").unlink()
     assert cron.agent("stop") == (0, "")
     assert (cron.runs()[1:], json.loads(cron.memory.read_text())["is_open"]) == ([f"done {LAST_DUE}"], False)
@@ -158,7 +159,6 @@ def test_job_that_fails_is_reported_and_no_failure_of_the_service(cron: Cron) ->
         ("timezone", "../Mars", 2, "is not known"),
         ("interrupted", "yes", 2, "not one of: again skip"),
         ("user", "no-such", 5, "there is no user"),
-        ("path", "", 2, "cron has no path"),
         ("path", "/nowhere", 5, "is its file system mounted?"),
     ],
 )

@@ -154,8 +154,6 @@ def check_command(check: Inspection) -> None:
     require_command(check, shlex.split(check.get("command")), account, has_own_paths=has_own_paths)
     if directory := check.get("directory"):
         check.require_directory(directory)
-    if directory := check.get("path"):
-        check.require_data_directory(directory)
 
 
 def check_external_agent(check: Inspection) -> None:

@@ -10,26 +10,28 @@ import subprocess
 import sys
 import syslog
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import partial
 
 from msgspec.structs import replace
 
-from standfast.agents.contract import Exit, OperationError, get_instance_name, log_line
+from standfast.agents.contract import OperationError, get_instance_name, log_line
 from standfast.agents.servers.cron_job import (
     Job,
     JobState,
     find_latest_pending_run_s,
     find_next_time_s,
     format_job_time,
-    load_job_state,
     parse_job,
-    save_job_state,
 )
-from standfast.wire.agent_calls import DEADLINE_VARIABLE
+from standfast.agents.servers.cron_store import JobStore, StoreUnavailableError
+from standfast.wire.agent_calls import DEADLINE_VARIABLE, NODE_VARIABLE
 
 READY = "waits"  # suffix of the process name once signals are handled
 POLL_S_MAX = 30.0  # the clock may be set while it waits
+RETRY_S = 0.5  # while the cluster cannot record a run
+NODE_CHARS_MAX = 64  # the state must fit into its file
 CANNOT_RUN = 127  # as in a shell
 JOB_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
@@ -40,27 +42,49 @@ def run_scheduler(env: Mapping[str, str]) -> None:
     """Run the job whenever it is due, until a signal comes. Raises OperationError."""
     signal.pthread_sigmask(signal.SIG_BLOCK, {*_ENDING, signal.SIGCHLD})
     job = parse_job(env)
-    memory = load_job_state(job)
-    if memory is None:
-        raise OperationError(Exit.GENERIC, f"{job.state_file} is missing; is its file system mounted?")
+    store = JobStore(job, env)
+    state = _await_store(store.load, env) or JobState(schedule=job.schedule, last_s=int(time.time()))
     with open("/proc/self/comm", "w", encoding="ascii") as name:  # noqa: PTH123
         name.write(f"cron {READY}")
     wait_s = 0.0
     while signal.sigtimedwait(_ENDING, wait_s) is None:
-        time_s = find_latest_pending_run_s(job, memory, int(time.time()))
-        if time_s is not None:
-            is_again = memory.is_open and time_s == memory.last_s
-            memory = replace(memory, last_s=time_s, is_open=True, is_skipped=False)
-            save_job_state(job, memory)
-            _log_event(env, f"the run of {format_job_time(job, time_s)} begins{' again' if is_again else ''}")
-            memory, goes_on = _run_job_once(job, memory, env, is_again=is_again)
-            save_job_state(job, memory)
-            ending = "was interrupted" if memory.is_open else f"ended with status {memory.status}"
-            _log_event(env, f"the run of {format_job_time(job, time_s)} {ending}")
-            if not goes_on:
-                return
-        coming_s = find_next_time_s(job, memory.last_s)
-        wait_s = POLL_S_MAX if coming_s is None else min(POLL_S_MAX, max(0.0, coming_s - time.time()))
+        if (time_s := find_latest_pending_run_s(job, state, int(time.time()))) is not None:
+            state = _run_due_job(job, store, state, time_s, env)
+        next_s = find_next_time_s(job, state.last_s)
+        wait_s = POLL_S_MAX if next_s is None else min(POLL_S_MAX, max(0.0, next_s - time.time()))
+
+
+def _run_due_job(job: Job, store: JobStore, state: JobState, time_s: int, env: Mapping[str, str]) -> JobState:
+    """Record a run, then run the job and record its result. Return the job's new state."""
+    due, is_again = format_job_time(job, time_s), state.is_open and time_s == state.last_s
+    node = (env.get(NODE_VARIABLE) or os.uname().nodename)[:NODE_CHARS_MAX]
+    begun = replace(state, last_s=time_s, is_open=True, is_skipped=False, run_s=time_s, node=node)
+    if not _await_store(partial(store.save, begun), env):
+        # A run that another process has open is not this one's to repeat.
+        return replace(_await_store(store.load, env) or state, is_open=False)
+    _log_event(env, f"the run of {due} begins{' again' if is_again else ''}")
+    ended, goes_on = _run_job_once(job, begun, env, is_again=is_again)
+    if not goes_on:
+        signal.raise_signal(signal.SIGTERM)  # it stays pending, and so ends the waits that follow
+    _log_event(
+        env, f"the run of {due} {'was interrupted' if ended.is_open else f'ended with status {ended.status}'}"
+    )
+    _await_store(partial(store.save, ended), env)
+    return ended
+
+
+def _await_store[Result](call: Callable[[], Result], env: Mapping[str, str]) -> Result:
+    """Repeat a call until the cluster answers. After a signal to exit, raise the StoreUnavailableError instead."""
+    is_logged = False
+    while True:
+        try:
+            return call()
+        except StoreUnavailableError as error:
+            if signal.sigtimedwait(_ENDING, RETRY_S) is not None:
+                raise
+            if not is_logged:
+                _log_event(env, f"waiting, because {error}")
+            is_logged = True
 
 
 def _run_job_once(

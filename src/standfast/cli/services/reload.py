@@ -1,4 +1,4 @@
-"""standfast service reload: makes the servers of a service reread their configuration files."""
+"""standfast service reload and standfast resource restart, which leave their service started."""
 
 from collections.abc import Sequence
 
@@ -6,7 +6,7 @@ from msgspec import json
 
 from standfast.cli.service_state import qualify_service_name
 from standfast.cli.services.operation_runner import CHANGE_NOTHING, NEVER_ASKS, run_operation
-from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option
+from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
 from standfast.ids import ServiceName
 from standfast.operations.services.reload import InstanceReload, ReloadService
 from standfast.text import replace_unprintable
@@ -18,11 +18,17 @@ _VERBS = {
     ReloadOutcome.UNSUPPORTED: "does not support a reload",
     ReloadOutcome.FAILED: "failed to reload",
 }
+_RESTART_VERBS = {
+    ReloadOutcome.PLANNED: "would be restarted",
+    ReloadOutcome.RELOADED: "is restarted",
+    ReloadOutcome.FAILED: "was not restarted",
+}
+_SERVICE = Argument("<service>", "A service, a whole clone, or a copy such as copy:web@node1")
 
 
 @Command(
     "standfast service reload",
-    Argument("<service>", "A service, a whole clone, or a copy such as copy:web@node1"),
+    _SERVICE,
     Option("--force", "Reload even if the readiness check finds a server's configuration invalid"),
     CHANGE_NOTHING,
     NEVER_ASKS,
@@ -35,6 +41,30 @@ def _reload_service(args: Invocation) -> int:
     return run_operation(
         args,
         ReloadService(ServiceName(qualify_service_name(args.service)), force=args.force),
+        show_plan=_show_plan,
+        show_result=_show_reloads,
+    )
+
+
+@Command(
+    "standfast resource restart",
+    _SERVICE,
+    Argument("<resource>", "TYPE:NAME, or only the name or the type if that is unique in the service"),
+    Option("--force", "Restart even if the readiness check finds that the resource would not start again"),
+    CHANGE_NOTHING,
+    NEVER_ASKS,
+    JSON,
+    description="The resources nested in it restart too. All others, such as the address, keep running. "
+    "The copies of a clone restart one at a time, up to the first failure. "
+    'To restart a disk, an address or a whole service, use "standfast service restart".',
+)
+def _restart_resource(args: Invocation) -> int:
+    if not args.resource:
+        raise UsageError("the name of the resource is empty")
+    service = ServiceName(qualify_service_name(args.service))
+    return run_operation(
+        args,
+        ReloadService(service, force=args.force, restarted=args.resource),
         show_plan=_show_plan,
         show_result=_show_reloads,
     )
@@ -58,11 +88,12 @@ def _show_reloads(args: Invocation, plan: Sequence[InstanceReload], results: Seq
             json.encode({"changed": changed, "instances": results, "skipped": skipped, **failure}).decode()
         )
     else:
+        verbs, done = (_RESTART_VERBS, "restarted") if "resource" in args.values else (_VERBS, "reloaded")
         lines = [
-            f"{reload.resource} on {node} {_VERBS[reload.outcome]}{reload.text and ': '}{reload.text}"
+            f"{reload.resource} on {node} {verbs[reload.outcome]}{reload.text and ': '}{reload.text}"
             for node, reload in resources
         ]
-        for line in (*lines, *(f"{name} was not reloaded" for name in skipped)):
+        for line in (*lines, *(f"{name} was not {done}" for name in skipped)):
             args.print_message(replace_unprintable(line))
     if error:
         args.out.flush()

@@ -6,11 +6,19 @@ from standfast.cluster.replication.ledger_sharing_entries import LedgerSharingEn
 from standfast.ids import Incarnation, NodeId
 from standfast.wire.control.objections import GetObjections, Objections
 from standfast.wire.control.readiness import ReadinessAnswer, ReadinessQuestion
-from standfast.wire.control.reload import ReloadServers, RestartPrimary, ServersReloaded
+from standfast.wire.control.reload import ReloadServers, RestartPrimary, RestartResource, ServersReloaded
 from standfast.wire.control.service_logs import GetLogs, NodeLogs
 from standfast.wire.storage_inspection import StorageFacts, StorageQuestion
 
-PeerQuestion = GetObjections | StorageQuestion | ReadinessQuestion | ReloadServers | RestartPrimary | GetLogs
+PeerQuestion = (
+    GetObjections
+    | StorageQuestion
+    | ReadinessQuestion
+    | ReloadServers
+    | RestartPrimary
+    | RestartResource
+    | GetLogs
+)
 PeerAnswer = Objections | StorageFacts | ReadinessAnswer | ServersReloaded | NodeLogs
 
 

@@ -38,6 +38,8 @@ FIELDS_SINCE: dict[str, int] = {
 KINDS_SINCE: dict[str, int] = {
     "LeaseSuspension": 8,
     "restart-primary": 8,
+    "restart-resource": 8,
+    "JobRequest": 8,
     "DrillResult": 8,
 }
 """The version that added a record type, an enumeration or one of its values ("ServiceState.paused").

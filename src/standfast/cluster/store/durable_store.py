@@ -76,6 +76,7 @@ METHOD_DRILLS = "method-drills"  # by node id: JSON of the last DrillResult of e
 FIELDS = "fields"  # by service name: JSON of the stored fields of its ServiceRecord
 MEMBER = "member"  # by node id: the boot ID with which it is online, or LOST until it has been fenced
 JOINED = "joined"  # by node id: the Unix time at which it last became a member, for failback delays
+JOB = "job"  # by the key of a cron resource: its last run; see stored_jobs.py
 HANDOVERS = "handovers"  # JSON of stored_handovers.HandoverVersions
 STOP_ORDER = "stop-order"  # JSON of ClusterState.removed_edges
 LONE_UPDATE = "lone-update"  # by "NODE DIGEST": the config_version that one of two nodes acknowledged alone

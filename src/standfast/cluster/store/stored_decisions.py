@@ -21,6 +21,7 @@ from standfast.cluster.state import (
     ClusterState,
     Drained,
     DrainRequest,
+    JobRequest,
     LockRequest,
     MaintenanceRequest,
     NodeMaintenanceRequest,
@@ -63,6 +64,7 @@ from standfast.cluster.store.restart_records import (
     restore_restart_record,
 )
 from standfast.cluster.store.store_replication import write_record, write_record_if_changed
+from standfast.cluster.store.stored_jobs import discard_removed_jobs
 from standfast.cluster.store.stored_nodes import list_added_nodes, record_nodes, release_returned_nodes
 from standfast.cluster.store.stored_text import encode_stored_text
 from standfast.cluster.store.stored_waivers import record_waivers
@@ -118,7 +120,7 @@ def should_store_request(request: OperatorRequest, outcome: Outcome) -> bool:
     if isinstance(request, ReplicaRequest):
         return request.change.action is not ReplicaAction.RESEED and outcome.code is Code.SUCCESS
     return (
-        isinstance(request, DrainRequest | LockRequest | NodeMaintenanceRequest)
+        isinstance(request, DrainRequest | JobRequest | LockRequest | NodeMaintenanceRequest)
         and outcome.code is Code.SUCCESS
     )
 
@@ -205,6 +207,7 @@ def merge_current_records(stores: Iterable[Store]) -> Store:
 def _discard_unconfigured(state: ClusterState) -> ClusterState:
     if state.halt is not None and renamed_services.list_unfinished_renames(state):
         return state  # the new names are in the configuration of the next start
+    state = discard_removed_jobs(state)
     return renamed_services.discard_old_names(stored_services.discard_removed_services(state))
 
 

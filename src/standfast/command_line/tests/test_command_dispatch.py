@@ -122,7 +122,7 @@ def test_values_are_bound(line: str, values: dict[str, object]) -> None:
         ("report --event", 'did you mean "--events"'),
         ("config -n check", 'unknown option "-n"'),
         ("stonith", 'did you mean "standfast fence"'),
-        ("resource restart web", 'did you mean "standfast service restart"'),
+        ("resource relocate web", 'did you mean "standfast service move"'),
         ("config checkpoint restore 3", 'did you mean "standfast config rollback"'),
         ("boot image biuld", 'did you mean "build"'),
         ("stop web", 'did you mean "standfast service disable"'),

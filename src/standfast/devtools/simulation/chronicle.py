@@ -627,6 +627,15 @@ class DivergenceDetected(Struct, frozen=True):
     nodeid: NodeId
 
 
+class JobBegan(Struct, frozen=True):
+    """A scheduled job began. `is_durable`: a majority of the disks had recorded that."""
+
+    at_ms: int
+    nodeid: NodeId
+    due_ms: int
+    is_durable: bool
+
+
 class LockTaken(Struct, frozen=True):
     """An application began to work under a lock."""
 
@@ -765,6 +774,7 @@ Step = (
     | RunningServiceListLost
     | PartitionOnlyEntry
     | DivergenceDetected
+    | JobBegan
     | LockTaken
     | LockReleased
     | DiskVoteChanged

@@ -95,6 +95,7 @@ class ScenarioFamily(StrEnum):
     QDISK = "qdisk"  # all faults, with a quorum disk that has faults of its own
     NOTES = "notes"  # all faults, with lost records of running services
     LOCKS = "locks"  # all faults, with applications that take locks
+    JOBS = "jobs"  # all faults, with a scheduled job
     DISKLESS = "diskless"  # all faults, with diskless machines
     APART = "apart"  # two-node partitions with independent link, switch and router failures
     PARTS = "parts"  # all faults, and machines that lack an agent of a service
@@ -140,6 +141,7 @@ _SCENARIO_GENERATORS: dict[ScenarioFamily, Callable[[int], Scenario]] = {
     ScenarioFamily.QDISK: draw_quorum_disk_scenario,
     ScenarioFamily.NOTES: variants.draw_with_lost_service_list,
     ScenarioFamily.LOCKS: variants.draw_with_locks,
+    ScenarioFamily.JOBS: variants.draw_with_jobs,
     ScenarioFamily.DISKLESS: variants.draw_diskless,
     ScenarioFamily.APART: draw_two_node_partition,
     ScenarioFamily.STRUCTURE: draw_config_edit_scenario,
@@ -259,6 +261,8 @@ def _simulate_faults_and_operations(world: World) -> list[str]:
         world.time.call_at(at_ms, partial(world.power_on, machine))
         if scenario.locks:
             world.locks.start(machine)
+        if scenario.jobs:
+            world.jobs.start(machine)
     for scheduled in scenario.schedule:
         world.time.call_at(scheduled.at_ms, partial(fault_effects.inject_fault, world, scheduled.fault))
     if not _advance_until(world, scenario.faults_end_ms):

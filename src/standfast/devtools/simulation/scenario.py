@@ -52,6 +52,7 @@ class Scenario(Struct, frozen=True, kw_only=True):
     readiness: bool = False  # nodes report whether services would start, sometimes wrongly
     maintenance: bool = False  # operators use maintenance mode
     locks: bool = False  # applications take locks
+    jobs: bool = False  # every machine tries to run a scheduled job
     fence_disks: tuple[int, ...] | None = None  # for self-fencing; empty: a watchdog lease alone
     guests: bool = False  # the services are virtual machines
     structural: bool = False  # services have several resources of several types, which updates rearrange

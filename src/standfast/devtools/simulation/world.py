@@ -47,6 +47,7 @@ from standfast.devtools.simulation.fencing.fences import FenceAgents
 from standfast.devtools.simulation.fencing.power_probes import PowerProbes
 from standfast.devtools.simulation.fencing.self_fencing import SimulatedSelfFencing
 from standfast.devtools.simulation.idleness import IdleObserver
+from standfast.devtools.simulation.job_schedulers import JobSchedulers
 from standfast.devtools.simulation.ledgers import SimulatedEventLogs
 from standfast.devtools.simulation.links import Links, is_outvoted_by_foreign_nodes
 from standfast.devtools.simulation.lock_clients import LockClients
@@ -201,6 +202,7 @@ class World:
         self.idleness = IdleObserver(self.time, self.chronicle, self.machines)
         self.plans = Plans(self.time, self.chronicle, self.counts, self.idleness)
         self.locks = LockClients(*told, scenario=scenario, feed=self.deliver_event)
+        self.jobs = JobSchedulers(*told, scenario=scenario, feed=self.deliver_event)
         self._cleanup = ExitStack()
         self.corrupted = False
         self._judged: dict[NodeId, ClusterState] = {}
@@ -523,7 +525,8 @@ class World:
                         )
                     )
             case participant_effects.AnswerRequest():
-                told = self.operators.record_outcome(machine, effect.outcome)
+                is_job = self.jobs.accept_outcome(machine, effect.outcome)
+                told = None if is_job else self.operators.record_outcome(machine, effect.outcome)
                 if told is not None:
                     self.time.call_in(1, partial(self.deliver_event, machine, daemon.incarnation, told))
             case participant_effects.ExitAfterRejection():

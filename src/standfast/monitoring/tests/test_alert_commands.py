@@ -44,6 +44,7 @@ def test_receivers_are_added_once_and_removed(original: str) -> None:
         ("alert list", 0, "hook 1  a.example (json)"),
         ("alert add webhook url=ftp://s3cret", 1, "must be a valid"),
         ("alert add webhook format=teams", 1, "must be a valid"),
+        ("alert add mail ops@example.com", 2, "use recipients=ADDRESS"),
         ("alert add mail hots=m password=s3cret", 1, "hots"),
         ("alert remove webhook", 2, "specify mail"),
         ("node step", 1, "standfast alert sync"),

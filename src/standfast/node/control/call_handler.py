@@ -17,6 +17,7 @@ from standfast.cluster.state import (
     OperatorRequest,
     Outcome,
 )
+from standfast.cluster.store.durable_store import JOB, get_record
 from standfast.ids import Incarnation, NodeId
 from standfast.node.control.call_answers import (
     build_acknowledgement,
@@ -60,6 +61,7 @@ from standfast.wire.control.daemon import GetDaemon, RestartDaemon, SetDebug
 from standfast.wire.control.event_log import GetEventLog
 from standfast.wire.control.fencing import CheckFencing, ConfirmFenced, FenceNode, GetFencing
 from standfast.wire.control.forecast import GetForecast
+from standfast.wire.control.jobs import GetJob
 from standfast.wire.control.maintenance import ChangeMaintenance, ChangeNodeMaintenance
 from standfast.wire.control.monitoring import GetMonitoring
 from standfast.wire.control.objections import GetObjections
@@ -70,11 +72,13 @@ from standfast.wire.control.rollout import BeginRollout, ChangeRollout, GetRollo
 from standfast.wire.control.service_logs import GetLogs
 from standfast.wire.control.support import GatherSupport
 from standfast.wire.control.why_not_elsewhere import GetAlternativeNodes
+from standfast.wire.protocol_versions import STORED_JOBS_SINCE
 from standfast.wire.reasons import Reason
 from standfast.wire.storage_inspection import GrowStorage, InspectStorage, StorageQuestion
 
 _ServiceCall = (
     GetAlternativeNodes
+    | GetJob
     | control.OperateService
     | control.PlanOperation
     | control.PlanOperations
@@ -210,6 +214,8 @@ class CallHandler:
         match call:
             case GetAlternativeNodes(service=service):
                 reply(self._services.list_alternative_nodes(service))
+            case GetJob(job=job):
+                reply(self._read_job_record(job))
             case control.OperateService() | control.PlanOperation():
                 self._services.operate_service(call, reply)
             case control.PlanOperations():
@@ -286,6 +292,14 @@ class CallHandler:
             reply(control.Failure(code="upgrade-needed", text=unmet))
             return
         self.requests.submit(request, lambda outcome: reply(self._build_request_answer(call, outcome)))
+
+    def _read_job_record(self, job: str) -> control.Answer:
+        state = self._get_participant().session.state
+        if state is None:
+            return control.Failure(code="not-synced", text="this node is not a cluster member")
+        if unmet := str(describe_unmet_requirement(Requirement(STORED_JOBS_SINCE, "this request"), state)):
+            return control.Failure(code="upgrade-needed", text=unmet)
+        return control.Acknowledged(get_record(state.store, JOB, job).value)
 
     def _build_request_answer(self, call: control.RequestCall, outcome: Outcome) -> control.Answer:
         answer, node = build_acknowledgement(outcome), self._context.get_participant()

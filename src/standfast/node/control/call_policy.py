@@ -13,6 +13,7 @@ from standfast.cluster.state import (
     CancelHaltRequest,
     ClusterState,
     DebugStartRequest,
+    JobRequest,
     LockRequest,
     OperatorRequest,
     RemovalRequest,
@@ -33,11 +34,12 @@ from standfast.wire.control import protocol as control
 from standfast.wire.control.event_log import GetEventLog
 from standfast.wire.control.forecast import GetForecast
 from standfast.wire.control.full_stop import CancelFullStop
+from standfast.wire.control.jobs import GetJob, RecordJob
 from standfast.wire.control.maintenance import ChangeMaintenance, ChangeNodeMaintenance, MaintenanceAction
 from standfast.wire.control.monitoring import GetMonitoring
 from standfast.wire.control.objections import GetObjections
 from standfast.wire.control.readiness import CheckReadiness
-from standfast.wire.control.reload import ReloadServers
+from standfast.wire.control.reload import ReloadServers, RestartResource
 from standfast.wire.control.replicas import ACTION_VERBS, ChangeReplica
 from standfast.wire.control.service_logs import GetLogs
 from standfast.wire.control.support import GatherSupport
@@ -87,6 +89,12 @@ def _list_reload(call: ReloadServers, context: CallContext) -> Iterator[Change]:
         yield Change(
             call.service, f"reload {call.service}", _describe_instances(call.service, context.session.state)
         )
+
+
+def _list_resource_restart(call: RestartResource, context: CallContext) -> Iterator[Change]:
+    if not call.plan:
+        previous = _describe_instances(call.service, context.session.state)
+        yield Change(call.service, f"restart {call.resource} of {call.service}", previous, "restart")
 
 
 def _list_growth(call: GrowStorage, _context: CallContext) -> Iterator[Change]:
@@ -334,6 +342,7 @@ CALL_POLICIES: Mapping[type, CallPolicy] = {
     control.OperateService: CallPolicy(_SERVICES, _list_service_changes),
     control.OperatePermanently: CallPolicy(_SERVICES, _list_service_changes),
     ReloadServers: CallPolicy(_SERVICES, _list_reload),
+    RestartResource: CallPolicy(_SERVICES, _list_resource_restart),
     control.PlanAttributes: CallPolicy(_ALL, None),
     config.GetChanges: CallPolicy(_ALL, None),
     config.GetPlan: CallPolicy(_ALL, None),
@@ -343,6 +352,14 @@ CALL_POLICIES: Mapping[type, CallPolicy] = {
     GatherSupport: CallPolicy(_ALL, None),
     GetObjections: CallPolicy(_ALL, None),
     InspectStorage: CallPolicy(_ALL, None),
+    GetJob: CallPolicy(_ALL, None),
+    RecordJob: CallPolicy(  # the ordinary work of a cron resource, which logs its runs itself
+        _ALL,
+        None,
+        lambda call, request_id, me: JobRequest(
+            id=request_id, asked_by=me, job=call.job, previous=call.previous, record=call.record
+        ),
+    ),
     GrowStorage: CallPolicy(_ALL, _list_growth),
     attributes.SetAttribute: CallPolicy(_ALL, _list_attribute_changes),
     config.UpdateConfig: CallPolicy(_ALL, _list_config_changes),

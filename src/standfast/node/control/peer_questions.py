@@ -27,6 +27,7 @@ from standfast.wire.control.reload import (
     RESTART_NODE_S_MAX,
     ReloadServers,
     RestartPrimary,
+    RestartResource,
     ServersReloaded,
 )
 from standfast.wire.control.service_logs import LOGS_NODE_S_MAX, GetLogs, NodeLogs
@@ -74,7 +75,7 @@ class PeerQuestionHandler:
             wait_s = RELOAD_NODE_S_MAX if isinstance(question, ReloadServers) else NODE_S_MAX
             if isinstance(question, ReadinessQuestion):
                 wait_s = question.timeout_s + ANSWER_MARGIN_S
-            elif isinstance(question, RestartPrimary):
+            elif isinstance(question, RestartPrimary | RestartResource):
                 wait_s = RESTART_NODE_S_MAX
             elif isinstance(question, GrowStorage):
                 wait_s = GROWTH_NODE_S_MAX

@@ -24,6 +24,11 @@ class AgentCallGate:
         """Ask this function before every start. Only programs that work outside a cluster have none."""
         self._may_start = may_start
 
+    @property
+    def is_in_cluster(self) -> bool:
+        """Whether a daemon makes the calls, and not a command such as `standfast service debug-start`."""
+        return self._may_start is not None
+
     def open(self) -> None:
         """Open the gate, and let waiting calls check their permission again."""
         self._is_closed = False

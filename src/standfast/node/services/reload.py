@@ -1,8 +1,9 @@
-"""Runs the agent actions `reload-server` and `restart-server` on this node. Only a status check fails the service."""
+"""Reloads or restarts servers on this node while their service stays started. Only a status check fails the service."""
 
 from msgspec.structs import replace
 
 from standfast.cluster.participant import Participant, compute_permission
+from standfast.conf.agent_traits import Trait, has_trait
 from standfast.conf.instances import get_configured_name
 from standfast.ids import ServiceName
 from standfast.node.agents.executor import AgentOutcome
@@ -22,6 +23,7 @@ from standfast.wire.control.reload import (
     ReloadServers,
     ResourceReload,
     RestartPrimary,
+    RestartResource,
     ServersReloaded,
 )
 from standfast.wire.health import decode_agent_message
@@ -33,11 +35,13 @@ _BUSY = ServersReloaded(error="another operation is in progress; repeat the comm
 async def reload_servers(
     services: LocalServiceManager, participant: Participant, call: ReloadServers | RestartPrimary
 ) -> ServersReloaded:
-    """Reload the started resources in start order, up to the first failure, or restart a primary."""
+    """Reload the started resources in start order, up to the first failure, or restart a primary or a resource."""
     if refusal := _explain_refusal(participant, call.service):
         return ServersReloaded(error=f"{refusal}; see: standfast status")
     if isinstance(call, RestartPrimary):
         return await _restart_primary(services, call.service)
+    if isinstance(call, RestartResource):
+        return await _restart_resource(services, call)
     runner, tree = services.get_runner(call.service), services.definitions.get_tree(call.service)
     # A running tree that an earlier release has stored does not have the action.
     configured = iter_subtree(tree.root) if tree is not None and tree.root is not None else ()
@@ -82,6 +86,48 @@ async def _restart_primary(services: LocalServiceManager, copy: ServiceName) -> 
             if result is not ReloadOutcome.RELOADED:
                 return ServersReloaded(error=text)
     return ServersReloaded()
+
+
+async def _restart_resource(services: LocalServiceManager, call: RestartResource) -> ServersReloaded:
+    runner = services.get_runner(call.service)
+    if (root := runner.tree.root) is None:
+        return _BUSY
+    resources = {f"{node.type}:{node.name}": node for node in start_order(root)[1:]}
+    wanted = call.resource.replace(":", ".", 2) if call.resource.startswith("ocf:") else call.resource
+    names = [name for name, node in resources.items() if wanted in (name, node.name, node.type)]
+    if len(names) != 1:
+        problem = "matches several resources" if names else "is not one of its resources"
+        return ServersReloaded(
+            error=f'"{call.resource}" {problem}; choose one of {", ".join(names or resources)}'
+        )
+    top, service = resources[names[0]], get_configured_name(call.service).removeprefix("service:")
+    if not runner.tree.has_started(top):
+        return ServersReloaded(
+            error=f"{names[0]} is stopped; start it with: standfast service repair {service}"
+        )
+    if not _can_restart_alone(top, root):
+        return ServersReloaded(
+            error=f"{names[0]} cannot be restarted alone; use: standfast service restart {service}"
+        )
+    subtree = [f"{node.type}:{node.name}" for node in start_order(top) if runner.tree.has_started(node)]
+    if call.plan:
+        return ServersReloaded(tuple(ResourceReload(name, ReloadOutcome.PLANNED) for name in subtree))
+    if (outcome := await runner.restart_subtree(top)) is None:
+        return _BUSY
+    if not outcome.ok:
+        failed = ResourceReload(names[0], ReloadOutcome.FAILED, outcome.text)
+        return ServersReloaded((failed,), "its recovery policy now applies; see: standfast status")
+    return ServersReloaded(tuple(ResourceReload(name, ReloadOutcome.RELOADED) for name in subtree))
+
+
+def _can_restart_alone(top: ResourceNode, root: ResourceNode) -> bool:
+    """Return False for a disk or an address, which resources outside its subtree use, and for a copy that has a role."""
+    agent, promotable = DECLARATIONS.get(top.type), list_promotable(root)
+    return (
+        (agent is None or agent.is_auxiliary or _may_be_server(top))
+        and not has_trait(top.type, Trait.STORAGE | Trait.WRITES_NOTHING)
+        and not any(node in promotable for node in iter_subtree(top))
+    )
 
 
 def _explain_refusal(participant: Participant, service: ServiceName) -> str:

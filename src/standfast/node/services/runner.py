@@ -203,6 +203,12 @@ class ServiceRunner:
         """Run an agent in a context from `permit_side_calls`. Return None if it was cancelled before it began."""
         return await self._context.walker.query(context, call)
 
+    async def restart_subtree(self, top: ResourceNode) -> Outcome | None:
+        """Stop and start some resources while the service stays started. Return None if the service is busy."""
+        if self._work is not None or self._side_calls is not None:
+            return None
+        return await self._monitor.restart_subtree(top)
+
     def _cancel_side_calls(self) -> None:
         if self._side_calls is not None and not self._side_calls.done():
             self._side_calls.set_result(None)

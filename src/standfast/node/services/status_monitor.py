@@ -20,12 +20,21 @@ from standfast.node.services.running_tree import RunningTree
 from standfast.node.services.trees import TreePhase
 from standfast.node.services.walker import WalkResult
 from standfast.resources import checks
+from standfast.resources.delta import list_auxiliary_keys
 from standfast.resources.failure_scope import find_restartable_subtree
 from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
-from standfast.resources.walk import FailureHandling, WalkTransition, begin_status_walk
-from standfast.wire.ledger import PART_DOWN, PARTS_RUN
+from standfast.resources.walk import (
+    FailureHandling,
+    WalkTransition,
+    begin_start_walk,
+    begin_status_walk,
+    begin_stop_walk,
+)
+from standfast.wire.ledger import PART_DOWN, PARTS_RUN, PARTS_STOP, REQUESTED_RESTART
 
 ROUND_GRACE_S = 1.0  # how long a round of checks may continue after a stop is requested
+
+_INTERRUPTED = Outcome(ok=False, text="another operation has interrupted it")
 
 
 class MonitoredService(Protocol):
@@ -176,6 +185,53 @@ class StatusMonitor:
         if self._schedule is not None and role is not self._runner.tree.role:
             self._schedule = self._create_schedule()
         self._schedule_next_round()
+        self.check_now(set())
+
+    async def restart_subtree(self, top: ResourceNode) -> Outcome | None:
+        """Stop and start a subtree in place of a round of checks. Return None if the service is busy.
+
+        The checks that follow decide whether the service has failed, so its recovery policy applies as at any other time.
+        """
+        while self._round is not None:
+            await asyncio.wait([self._round])
+        tree = self._runner.tree
+        if self._schedule is None or tree.phase is not TreePhase.STARTED or not self._may_begin_round():
+            return None
+        if tree.root is None or top not in iter_subtree(
+            tree.root
+        ):  # a change has replaced the tree meanwhile
+            return None
+        result: asyncio.Future[Outcome] = self._loop.create_future()
+        self.is_checking = True
+        self._cancel_round = self._loop.create_future()
+        self._round = self._context.tasks.create_task(self._run_restart(tree.root, top, result))
+        return await asyncio.shield(result)
+
+    async def _run_restart(
+        self, root: ResourceNode, top: ResourceNode, result: asyncio.Future[Outcome]
+    ) -> None:
+        tree, cancel = self._runner.tree, self._cancel_round
+        stopped = self._recovery.get_stopped_keys(root) | self._space_wait.keys
+        keys = {node.key for node in iter_subtree(top)} - stopped
+        interrupts = top.key not in list_auxiliary_keys(root)
+        if interrupts:
+            self._context.record_event(
+                PARTS_STOP, self._service, f"{top.type}:{top.name}", detail=REQUESTED_RESTART
+            )
+        walked = await self._runner.walk(root, begin_stop_walk(top, tree.started, among=keys), cancel)
+        if walked.ok and not walked.cancelled:
+            walked = await self._runner.walk(root, begin_start_walk(top, tree.started, among=keys), cancel)
+        self._round = None
+        self.is_checking = False
+        result.set_result(_INTERRUPTED if walked.cancelled else walked.outcome)
+        self._is_down |= interrupts  # until the checks pass
+        self._immediate_checks |= keys
+        if self._schedule is None or walked.cancelled:
+            return
+        tree.set_phase(TreePhase.STARTED)
+        self._schedule_next_round()
+        self.exit_watch.forget_exits(set())
+        self._immediate_checks |= self.exit_watch.watch_new_processes(root)
         self.check_now(set())
 
     async def _abort_round(self) -> None:

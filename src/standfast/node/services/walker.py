@@ -60,6 +60,7 @@ from standfast.wire.agent_calls import (
     ADDRESSES_VARIABLE,
     CONFLICT_VARIABLE,
     DEADLINE_VARIABLE,
+    JOB_VARIABLE,
     MAY_HANG_VARIABLE,
     MAY_REPAIR_VARIABLE,
     MEMBERS_VARIABLE,
@@ -70,6 +71,7 @@ from standfast.wire.agent_calls import (
     SILENT_VARIABLE,
     SPARED_VARIABLE,
 )
+from standfast.wire.control.jobs import make_job_key
 from standfast.wire.guest_disks import DISKS_VARIABLE, GuestDisks
 from standfast.wire.health import AgentFailure
 from standfast.wire.ledger import PART_DOWN
@@ -648,8 +650,10 @@ class ResourceTreeWalker:
             surroundings += ((DISKS_VARIABLE, json.encode(disks).decode()),)
         if context.has_program_left and is_served:
             surroundings += ((SPARED_VARIABLE, "1"),)
-        if program.path in ("pointer", *WATCHED_AGENTS):
+        if program.path in ("cron", "pointer", *WATCHED_AGENTS):
             surroundings += ((NODE_VARIABLE, self._nodename),)
+        if program.path == "cron" and self._gate.is_in_cluster:
+            surroundings += ((JOB_VARIABLE, make_job_key(node.name, self._nodename if node.clone else "")),)
         if program.path == "pointer":
             may_repair = self.members and not context.is_search and self._gate.is_permitted(context.service)
             surroundings += (

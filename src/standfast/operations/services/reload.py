@@ -1,4 +1,4 @@
-"""Makes the servers of a service reread their configuration files, wherever the service runs."""
+"""Makes the servers of a service reread their files, or restarts one resource, wherever the service runs."""
 
 from collections.abc import Iterable
 
@@ -16,9 +16,11 @@ from standfast.wire.control.protocol import Failure, GetStatus
 from standfast.wire.control.readiness import NodeFinding
 from standfast.wire.control.reload import (
     RELOAD_CALL_S_MAX,
+    RESTART_CALL_S_MAX,
     ReloadOutcome,
     ReloadServers,
     ResourceReload,
+    RestartResource,
     ServersReloaded,
 )
 from standfast.wire.readiness import FindingKind
@@ -34,10 +36,14 @@ class InstanceReload(Struct, frozen=True):
 
 
 class ReloadService(Struct, frozen=True):
-    """Reload a service, one copy, or the running copies of a clone one at a time. `force` skips the readiness check."""
+    """Reload a service, one copy, or the running copies of a clone one at a time. `force` skips the readiness check.
+
+    With `restarted`, that resource is restarted instead.
+    """
 
     service: ServiceName
     force: bool = False
+    restarted: str = ""
 
     def plan(self, context: Context) -> tuple[InstanceReload, ...]:
         """Return what would be reloaded. A primary is first, since it may distribute its files. Raises StandfastError."""
@@ -54,9 +60,7 @@ class ReloadService(Struct, frozen=True):
             if row.frozen and status.maintenance is None:
                 text = f"{row.name} is frozen; first run: {find_unfreeze_command(status, row.name)}"
                 raise StandfastError(text, code="request-failed")
-            plan.append(
-                _request_reload(context, ReloadServers(service=row.name, nodename=row.owner, plan=True))
-            )
+            plan.append(_request_reload(context, self._build_call(row.name, row.owner, plan=True)))
             if plan[-1].error:
                 raise StandfastError(f"{row.name} on {row.owner}: {plan[-1].error}", code="request-failed")
         if not plan:
@@ -67,43 +71,57 @@ class ReloadService(Struct, frozen=True):
             return tuple(plan)
         obstacles = find_start_obstacles(context.ask, [self.service], [step.node for step in plan])
         findings = obstacles.get(get_configured_name(self.service), [])
-        return tuple(_refuse_invalid_config(step, findings) for step in plan)
+        return tuple(self._refuse_invalid_config(step, findings) for step in plan)
 
     def execute(self, context: Context, plan: tuple[InstanceReload, ...]) -> tuple[InstanceReload, ...]:
         """Reload the instances up to the first failure, so that a bad file reaches no further copy."""
         results: list[InstanceReload] = []
+        action = f"Restarting {self.restarted} of" if self.restarted else "Reloading"
         for step in plan:
             if step.error:
                 return (*results, step)
-            context.reporter.report(f"Reloading {step.service} on {step.node}")
-            results.append(_request_reload(context, ReloadServers(service=step.service, nodename=step.node)))
+            context.reporter.report(f"{action} {step.service} on {step.node}")
+            results.append(_request_reload(context, self._build_call(step.service, step.node, plan=False)))
             if results[-1].error:
                 break
         return tuple(results)
 
+    def _build_call(self, instance: ServiceName, node: str, *, plan: bool) -> ReloadServers:
+        if self.restarted:
+            return RestartResource(service=instance, nodename=node, plan=plan, resource=self.restarted)
+        return ReloadServers(service=instance, nodename=node, plan=plan)
 
-def _refuse_invalid_config(step: InstanceReload, findings: Iterable[NodeFinding]) -> InstanceReload:
-    """Return a planned reload, or its refusal if one of the servers to reload would reject its files."""
-    planned = {resource.resource for resource in step.resources if resource.outcome is ReloadOutcome.PLANNED}
-    for finding in findings:
-        if (
-            finding.node == step.node
-            and finding.resource in planned
-            and finding.kind == FindingKind.INVALID_CONFIG
-        ):
-            name = get_configured_name(step.service).removeprefix("service:")
-            refused = ResourceReload(
-                finding.resource, ReloadOutcome.FAILED, f"{finding.cause}; {finding.remedy}"
-            )
-            error = (
-                f"it keeps running unchanged; fix the cause, or run: standfast service reload --force {name}"
-            )
-            return InstanceReload(step.service, step.node, (refused,), error)
-    return step
+    def _refuse_invalid_config(self, step: InstanceReload, findings: Iterable[NodeFinding]) -> InstanceReload:
+        """Return a planned step, or its refusal if one of its servers would reject its files or not start again."""
+        planned = {
+            resource.resource for resource in step.resources if resource.outcome is ReloadOutcome.PLANNED
+        }
+        for finding in findings:
+            if (
+                finding.node == step.node
+                and finding.resource in planned
+                and (self.restarted or finding.kind == FindingKind.INVALID_CONFIG)
+            ):
+                name = get_configured_name(step.service).removeprefix("service:")
+                command = (
+                    f"resource restart --force {name} {self.restarted}"
+                    if self.restarted
+                    else f"service reload --force {name}"
+                )
+                refused = ResourceReload(
+                    finding.resource,
+                    ReloadOutcome.FAILED,
+                    f"{finding.cause}{finding.remedy and '; '}{finding.remedy}",
+                )
+                error = f"it keeps running unchanged; fix the cause, or run: standfast {command}"
+                return InstanceReload(step.service, step.node, (refused,), error)
+        return step
 
 
 def _request_reload(context: Context, call: ReloadServers) -> InstanceReload:
-    answer = context.ask(call, timeout_s=RELOAD_CALL_S_MAX)
+    answer = context.ask(
+        call, timeout_s=RESTART_CALL_S_MAX if isinstance(call, RestartResource) else RELOAD_CALL_S_MAX
+    )
     if isinstance(answer, Failure):
         raise StandfastError(answer.text, code=answer.code)
     if not isinstance(answer, ServersReloaded):

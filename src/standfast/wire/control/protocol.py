@@ -19,6 +19,7 @@ from standfast.wire.control.event_log import EventLogLines, GetEventLog
 from standfast.wire.control.fencing import FenceAnswer, FenceCall
 from standfast.wire.control.forecast import Forecasts, GetForecast
 from standfast.wire.control.full_stop import CancelFullStop, FullStop
+from standfast.wire.control.jobs import GetJob, RecordJob
 from standfast.wire.control.locks import ApplicationAnswer, ApplicationCall, LockSummary
 from standfast.wire.control.maintenance import (
     ChangeMaintenance,
@@ -29,7 +30,7 @@ from standfast.wire.control.maintenance import (
 from standfast.wire.control.monitoring import GetMonitoring, Monitoring
 from standfast.wire.control.objections import GetObjections, Objection, Objections
 from standfast.wire.control.readiness import CheckReadiness, ReadinessAnswer, ServiceReadiness
-from standfast.wire.control.reload import ReloadServers, ServersReloaded
+from standfast.wire.control.reload import ReloadServers, RestartResource, ServersReloaded
 from standfast.wire.control.replicas import ChangeReplica, ReplicaStatus
 from standfast.wire.control.rollout import RolloutCall, RolloutStatus
 from standfast.wire.control.service_logs import GetLogs, NodeLogs
@@ -177,7 +178,7 @@ class KillNode(Struct, frozen=True, tag="kill"):
     nodename: str
 
 
-RequestCall = LockServices | CancelFullStop | BeginRemoval | BeginDebugStart
+RequestCall = LockServices | CancelFullStop | BeginRemoval | BeginDebugStart | RecordJob
 """Calls that only submit one replicated request, which their row in node/control/call_policy.py builds."""
 
 OperatorCall = (
@@ -199,6 +200,7 @@ OperatorCall = (
     | GetConfig
     | AcknowledgeFencing
     | GetHistory
+    | GetJob
     | GetEventLog
     | GetAlternativeNodes
     | LeaveCluster
@@ -213,6 +215,7 @@ OperatorCall = (
     | GrowStorage
     | CheckReadiness
     | ReloadServers
+    | RestartResource
     | GetLogs
     | GatherSupport
     | RolloutCall

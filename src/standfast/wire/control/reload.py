@@ -11,6 +11,7 @@ RELOAD_NODE_S_MAX = RELOAD_S_MAX + 15  # how long a daemon waits for another nod
 RELOAD_CALL_S_MAX = RELOAD_NODE_S_MAX + 5  # how long a command waits for its daemon
 RESTART_S_MAX = 600.0  # includes a checkpoint, during which the server still serves
 RESTART_NODE_S_MAX = RESTART_S_MAX + 15
+RESTART_CALL_S_MAX = RESTART_NODE_S_MAX + 5
 
 
 class ReloadServers(Struct, frozen=True, tag="reload-servers", kw_only=True):
@@ -19,6 +20,12 @@ class ReloadServers(Struct, frozen=True, tag="reload-servers", kw_only=True):
     service: ServiceName
     nodename: str
     plan: bool = False
+
+
+class RestartResource(ReloadServers, frozen=True, tag="restart-resource", kw_only=True):
+    """Stop and start one resource and those nested in it. `resource` is TYPE:NAME, or only the name or the type."""
+
+    resource: str
 
 
 class RestartPrimary(Struct, frozen=True, tag="restart-primary"):
@@ -31,7 +38,7 @@ class ReloadOutcome(StrEnum):
     """What has happened to one resource."""
 
     PLANNED = "planned"
-    RELOADED = "reloaded"
+    RELOADED = "reloaded"  # or restarted
     UNSUPPORTED = "unsupported"
     FAILED = "failed"
 

@@ -50,6 +50,11 @@ def draw_with_locks(seed: int) -> Scenario:
     return replace(draw_scenario(seed) if seed % 4 else draw_diskless(seed), locks=True)
 
 
+def draw_with_jobs(seed: int) -> Scenario:
+    """Generate the scenario with a scheduled job that every machine tries to run."""
+    return replace(draw_scenario(seed), jobs=True)
+
+
 def draw_with_missing_agents(seed: int) -> Scenario:
     """Generate the scenario in which machines temporarily lack an agent, or have one that needs Pacemaker."""
     scenario = draw_scenario(seed)

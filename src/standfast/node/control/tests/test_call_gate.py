@@ -19,7 +19,7 @@ from standfast.wire.control import config, daemon, fencing, locks, rollout
 from standfast.wire.control import protocol as control
 from standfast.wire.control.full_stop import CancelFullStop
 from standfast.wire.control.maintenance import ChangeMaintenance, ChangeNodeMaintenance, MaintenanceAction
-from standfast.wire.control.reload import ReloadServers
+from standfast.wire.control.reload import ReloadServers, RestartResource
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.ledger import LedgerLine
 from standfast.wire.operations import Operation
@@ -43,6 +43,7 @@ CHANGES = [
     (config.Reconfigure(CONF), "change cluster.conf with a stop of the cluster"),
     (config.ReconfigureInMaintenance(CONF), "change cluster.conf with a stop of the cluster"),
     (ReloadServers(service="service:web", nodename="b"), "reload service:web"),
+    (RestartResource(service="service:web", nodename="b", resource="app"), "restart app of service:web"),
     (GrowStorage(step=GrowthStep.GROW_FILE_SYSTEM, path="/srv"), "grow the file system /srv"),
     (config.StopCluster(), "stop the cluster"),
     (CancelFullStop(), "cancel the stop of the cluster"),
@@ -73,7 +74,7 @@ CHANGES = [
     ),
 ]
 QUERY_PREFIXES = ("Get", "Plan", "Await", "Check", "Inspect", "Gather", "Subscribe", "ConfirmFenced")
-NOT_ADMINISTRATION = {*(one.__name__ for one in get_args(locks.LockCall)), "RunPacemakerCommand"}
+NOT_ADMINISTRATION = {*(one.__name__ for one in get_args(locks.LockCall)), "RunPacemakerCommand", "RecordJob"}
 
 
 class Gate:
