@@ -214,7 +214,9 @@ def list_alerts(node: BootedMachine, service: str) -> list[str]:
 def create(node: BootedMachine, name: str, *resources: tuple[str, ...]) -> None:
     """Create a service. A unit needs --force, because the second node stays switched off."""
     words = (word for resource in resources for word in ("--resource", *resource))
-    node.must("standfast", "service", "create", name, *words, "--yes", "--force", "--wait")
+    node.must(
+        "standfast", "service", "create", name, "local_data=disposable", *words, "--yes", "--force", "--wait"
+    )
 
 
 def run_server(port: int, mode: str = "plain") -> tuple[str, ...]:

@@ -106,7 +106,9 @@ def run_server(pair: Pair, unit: str, port: int, *resource: str) -> Iterator[Pai
     """Make a service of a server whose unit runs on both nodes. Yield its owner and standby, and expect no failure."""
     for machine in pair:
         machine.must("sh", "-ec", f"systemctl enable {unit}; systemctl start {unit}")
-    assert "in use" not in create_service(pair[0], unit, "recovery=relocate", "--resource", *resource)
+    assert "in use" not in create_service(
+        pair[0], unit, "recovery=relocate", "local_data=disposable", "--resource", *resource
+    )
     (owner,) = (machine for machine in pair if list_listeners(machine, port))
     (standby,) = (machine for machine in pair if machine is not owner)
     yield owner, standby
@@ -377,7 +379,13 @@ def test_second_instance_leaves_the_server_of_the_node_running(pair: Pair) -> No
     for machine in pair:
         machine.must("sh", "-ec", "systemctl start redis-server; install -d -o redis /srv/cache")
     create_service(
-        pair[0], "cache", "--resource", "redis", "directory=/srv/cache", "redis_options=--port 6380"
+        pair[0],
+        "cache",
+        "local_data=disposable",
+        "--resource",
+        "redis",
+        "directory=/srv/cache",
+        "redis_options=--port 6380",
     )
     for machine in pair:
         assert machine.must("redis-cli", "ping") == "PONG\n"

@@ -271,7 +271,7 @@ def test_second_server_mount_and_ocf_resource_are_stopped() -> None:
         pair[0].must("mkfs.ext4", "-q", "/dev/shared1")
         start_all(pair)
         words = " ".join(f"--resource {resource}" for resource in resources).split()
-        pair[0].must("standfast", "service", "create", "web", "--wait", *words)
+        pair[0].must("standfast", "service", "create", "web", "local_data=disposable", "--wait", *words)
         owner, standby = sorted(pair, key=lambda node: node.name != owner_of(pair[0]))
         owner.run("standfast", "service", "check", "web")
 

@@ -55,6 +55,7 @@ PROMETHEUS_RULES = {
     ProblemKind.SERVICE_UNSTABLE: "ServiceFlaps",
     ProblemKind.SERVICE_NOT_READY: "ServiceNotReady",
     ProblemKind.FILE_DIFFERS: None,
+    ProblemKind.CERTIFICATE_EXPIRES: None,
     ProblemKind.REPLICATION: "ReplicaCannotFailOver",
     ProblemKind.STORAGE: "StorageDegraded",
     ProblemKind.LINK: "LinkDown",
@@ -65,7 +66,7 @@ PROMETHEUS_RULES = {
 """The main rule that fires for each kind of problem, or None if only `standfast_problem` shows it."""
 
 WITHOUT_BUTTON = {
-    RemedyOperation.ACCEPT_FILES,
+    RemedyOperation.COPY_FILES,
     RemedyOperation.CHECK_READINESS,
     RemedyOperation.FENCE_NODE,
     RemedyOperation.START_CLUSTER,

@@ -57,6 +57,7 @@ EXCUSES = {
         "service unlock, service repair, fence unfence"
     ),
     "it changes no cluster state; tests/processes runs it": "resource restart",
+    "it changes no cluster state, only the files of servers": "service copy-files",
     "it changes no cluster state, and needs a server that can reload; tests/postgresql runs it": "service reload",
     "it is a `service create` or `resource set` that needs IPVS; tests/machines runs it": "balancer *",
     "it only repeats the readiness checks, or accepts a notice": "service check",

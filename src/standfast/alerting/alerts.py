@@ -25,7 +25,12 @@ GROUPING_MS = 120_000  # how long an incident takes in further problems, and how
 
 # These last until an operator acts, so they would keep the incident of a recovered service open.
 _STANDING_KINDS = frozenset(
-    {ProblemKind.SERVICE_UNSTABLE, ProblemKind.SERVICE_NOT_READY, ProblemKind.FILE_DIFFERS}
+    {
+        ProblemKind.SERVICE_UNSTABLE,
+        ProblemKind.SERVICE_NOT_READY,
+        ProblemKind.FILE_DIFFERS,
+        ProblemKind.CERTIFICATE_EXPIRES,
+    }
 )
 
 Key = str

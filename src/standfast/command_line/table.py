@@ -140,6 +140,7 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("service repair", "Start the stopped resources of a running service"),
         ("service cleanup", "Reset the failures of a service, and retry a failed start or stop"),
         ("service check", "Check whether services would start on their nodes", "standfast.cli.services.readiness"),
+        ("service copy-files", "Copy a server's differing files to the other nodes", "standfast.cli.cluster.copy_files"),
         ("service confirm-stopped", "Declare a failed stop complete", "standfast.cli.services.confirm_stopped"),
         ("service ban", "Keep a service off a node, optionally for a limited time", "standfast.cli.services.ban"),
         ("service clear", "Remove the bans of a service", "standfast.cli.services.ban"),

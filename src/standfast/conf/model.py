@@ -146,6 +146,7 @@ class Service(Struct, frozen=True, kw_only=True, gc=False):
     on_fail: OnFail = OnFail.RECOVER
     failback_delay_s: int = 0
     requires_fencing: bool = True  # False: requires="quorum"
+    has_disposable_data: bool = False
 
 
 class EventScript(Struct, frozen=True, kw_only=True, gc=False):

@@ -116,6 +116,15 @@ SERVICE_ATTRIBUTES = (
         is_for_vm=False,
     ),
     ServiceAttribute(
+        "local_data",
+        "Data on a node's own disk: needed (the default), or disposable (the service may move without them)",
+        AttributeSchema(AttributeType.WORD, ("needed", "disposable")),
+        parse=lambda text: text.strip(BLANKS).lower() == "disposable",
+        field="has_disposable_data",
+        is_for_vm=False,
+        since=8,
+    ),
+    ServiceAttribute(
         "depend", "Service that this service depends on", parse=parse_dependency, field="depend"
     ),
     ServiceAttribute(

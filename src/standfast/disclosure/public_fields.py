@@ -84,6 +84,7 @@ _DECLARATIONS: Mapping[type[Struct], str] = {
     maintenance.Maintenance: "purpose",
     monitoring.ConfiguredService: "name",
     monitoring.Link: "node",
+    readiness.Certificate: "node path key",
     readiness.FileDifference: "path groups attribute",
     readiness.NodeFinding: "node readiness resource kind",
     readiness.ServiceReadiness: "service ready not_ready unknown",

@@ -49,7 +49,7 @@ _PUBLIC_KINDS = frozenset(
         *(ProblemKind.NO_QUORUM, ProblemKind.QUORUM_AT_RISK, ProblemKind.LINK, ProblemKind.OVERRIDE),
         *(ProblemKind.MAINTENANCE, ProblemKind.SERVICES_LOCKED, ProblemKind.SERVICE_FROZEN),
         *(ProblemKind.NODE_LOST, ProblemKind.NODE_OFFLINE, ProblemKind.NODE_STANDBY),
-        *(ProblemKind.NODE_MAINTENANCE, ProblemKind.FILE_DIFFERS),
+        *(ProblemKind.NODE_MAINTENANCE, ProblemKind.FILE_DIFFERS, ProblemKind.CERTIFICATE_EXPIRES),
         *(ProblemKind.FENCE_DEVICE_MISSING, ProblemKind.FENCE_DEVICE_UNTESTED),
     }
 )

@@ -22,6 +22,7 @@ from standfast.steps import (
     port_probes,
     replacement_step,
     restore_steps,
+    server_files,
     takeover_steps,
 )
 from standfast.steps.postgresql import steps as postgresql_steps
@@ -106,8 +107,8 @@ def _run_step(step: NodeStep, paths: NodePaths, environ: Mapping[str, str]) -> S
         case node_steps.InstallQuorumCertificates():
             corosync_steps.install_quorum_certificates(paths, step.files)
             return StepResult(changed=True)
-        case node_steps.InstallAlerts():
-            return StepResult(changed=alert_step.install_alerts(paths, step))
+        case node_steps.InstallAlerts() | node_steps.ExportServerFiles() | node_steps.InstallServerFiles():
+            return _run_file_step(step, paths)
         case InspectPostgresql() | CheckPostgresqlTarget() | ReleasePostgresql():
             return postgresql_steps.run_step(step, paths.state_dir)
         case ReplaceData():
@@ -123,6 +124,15 @@ def _run_step(step: NodeStep, paths: NodePaths, environ: Mapping[str, str]) -> S
             return StepResult(changed=True)
         case _:
             assert_never(step)
+
+
+def _run_file_step(
+    step: node_steps.InstallAlerts | node_steps.ExportServerFiles | node_steps.InstallServerFiles,
+    paths: NodePaths,
+) -> StepResult:
+    if isinstance(step, node_steps.InstallAlerts):
+        return StepResult(changed=alert_step.install_alerts(paths, step))
+    return server_files.run_step(step, paths)
 
 
 def _stop_all_members(paths: NodePaths) -> None:

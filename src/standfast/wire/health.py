@@ -242,6 +242,7 @@ class ProblemKind(StrEnum):
     SERVICE_UNSTABLE = "service-unstable"
     SERVICE_NOT_READY = "service-not-ready"
     FILE_DIFFERS = "file-differs"
+    CERTIFICATE_EXPIRES = "certificate-expires"
     REPLICATION = "replication"
     STORAGE = "storage"
     LINK = "link"
@@ -255,7 +256,7 @@ class RemedyOperation(StrEnum):
 
     CLEANUP = "service cleanup"
     CHECK_READINESS = "service check"
-    ACCEPT_FILES = "service check --accept"
+    COPY_FILES = "service copy-files"
     ENABLE = "service enable"
     DISABLE = "service disable"
     REPAIR = "service repair"

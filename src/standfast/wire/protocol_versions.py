@@ -18,3 +18,4 @@ METHOD_DRILLS_SINCE = 8  # a drill tests a chosen fence method, and its result i
 ORDERLY_QUORUM_END_SINCE = 8  # all services stop before the departure that ends the quorum
 LEASE_SUSPENSION_SINCE = 8  # maintenance mode disarms the watchdog leases
 STORED_JOBS_SINCE = 8  # the last run of a scheduled job is in the durable store
+LOCAL_DATA_SINCE = 8  # a node without a service's data is not ready, yet no obstacle to its failover

@@ -18,6 +18,9 @@ FACTS_MAX = 200  # for one service
 LOCAL_DATA_PREFIX = (
     "the data in "  # begins the name of a fact about a server's data outside its service's disks
 )
+CERTIFICATE_PREFIX = (
+    "the certificate in "  # begins the name of a fact with the value "NOTICE_S EXPIRY_S KEY_FILE"
+)
 
 
 class Readiness(StrEnum):
@@ -59,6 +62,7 @@ class ServiceToCheck(Struct, frozen=True, kw_only=True, omit_defaults=True):
     providers: tuple[ResourceToCheck, ...] = ()  # of the services that start before it, also indirectly
     listeners: tuple[Listener, ...] = ()  # `ServiceResult.listeners` of the node that runs it
     disks: tuple[GuestDisks, ...] = ()  # what the cluster knows about its guests
+    needs_data: bool = False  # its data must reach this node from another one
 
 
 class CheckRequest(Struct, frozen=True, kw_only=True):
@@ -90,6 +94,7 @@ class FindingKind(StrEnum):
     POSSIBLE_DUPLICATE = (
         "possible-duplicate"  # one that must not be stopped; the daemon reports it as DUPLICATE
     )
+    LOCAL_DATA = "local-data"  # the service would start, but without the data that it has on another node
     AUTOSTART = "autostart"  # an enabled unit, which only protocol 7 reports
 
 
@@ -116,7 +121,7 @@ class ReadinessFinding(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return (
             self.readiness is not Readiness.NOT_READY,
             self.readiness is Readiness.READY,
-            self.kind == FindingKind.AUTOSTART,
+            self.kind in (FindingKind.AUTOSTART, FindingKind.LOCAL_DATA),
             not self.is_duplicate,
             self.kind in ("", FindingKind.VALIDATION),
         )
@@ -163,5 +168,5 @@ class ServiceResult(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def obstacle(self) -> ReadinessFinding | None:
         """The first finding that would make a start fail."""
         faults = (finding for finding in self.findings if finding.readiness is Readiness.NOT_READY)
-        harmless = (FindingKind.DUPLICATE, FindingKind.AUTOSTART)
+        harmless = (FindingKind.DUPLICATE, FindingKind.AUTOSTART, FindingKind.LOCAL_DATA)
         return next((finding for finding in faults if finding.kind not in harmless), None)

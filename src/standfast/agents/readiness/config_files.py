@@ -5,6 +5,7 @@ import os
 import re
 import shlex
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from msgspec import Struct
@@ -12,6 +13,7 @@ from msgspec import Struct
 from standfast.agents.readiness.inspection import Account, Inspection
 
 FILES_MAX = 2000  # of one configuration
+EXPIRY_NOTICE_S = 14 * 86400
 
 _GENERATED_CERTIFICATES = frozenset(("ssl-cert-snakeoil.pem", "localhost.crt"))  # each node has its own
 # OpenSSL gives the last reason for a key of another algorithm.
@@ -110,16 +112,37 @@ def _describe_error_location(main: str, output: str, missing: list[str]) -> str:
     return f": the server rejects line {line}" + ("" if file == main else f" of {file}")
 
 
-def _read_certificate(check: Inspection, path: str, account: Account) -> bool:
+def read_certificate(check: Inspection, path: str, key: str = "", account: Account = None) -> bool:
+    """Check that a certificate is readable, and record its digest, its expiry and which file has its key."""
     if Path(path).name in _GENERATED_CERTIFICATES:
         return check.require_file(path, account)
-    return check.read_config(path, account) is not None
+    if (text := check.read_config(path, account)) is None:
+        return False
+    if "-----BEGIN CERTIFICATE-----" in text:
+        _record_expiry(check, path, key if key.startswith("/") else "", os.fsencode(text))
+    return True
+
+
+def _record_expiry(check: Inspection, path: str, key: str, data: bytes) -> None:
+    """Record when the first certificate in a file expires. One that cannot be parsed is left to the server's check."""
+    from OpenSSL import crypto  # only here: it costs start-up time
+
+    with suppress(crypto.Error, ValueError):
+        certificate = crypto.load_certificate(crypto.FILETYPE_PEM, data).to_cryptography()
+        begin_s, expiry_s = (
+            int(time.timestamp())
+            for time in (certificate.not_valid_before_utc, certificate.not_valid_after_utc)
+        )
+        # ACME clients renew when a third of the lifetime is left, which is less than two weeks for short-lived ones.
+        check.record_certificate(
+            path, key, expiry_s - min(EXPIRY_NOTICE_S, (expiry_s - begin_s) // 4), expiry_s
+        )
 
 
 def require_certificate(check: Inspection, certificate: str, key: str = "", account: Account = None) -> None:
     """Check that a certificate and its key are readable and belong together. Only the certificate gets a digest."""
     if (
-        not _read_certificate(check, certificate, account)
+        not read_certificate(check, certificate, key, account)
         or not key.startswith("/")
         or not check.require_file(key, account)
     ):

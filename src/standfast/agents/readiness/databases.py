@@ -7,6 +7,7 @@ import shlex
 import tempfile
 from pathlib import Path
 
+from standfast.agents.contract import is_false_value
 from standfast.agents.readiness.config_files import (
     ConfigFiles,
     choose_file,
@@ -60,9 +61,9 @@ def check_mysql(check: Inspection) -> None:
     settings = {
         name.replace("_", "-"): value for name, _, value in (word.strip().partition("=") for word in words)
     }
-    check.require_data_directory(
-        settings.get("datadir") or check.batch.look_up(query_default_data_directory, program), account
-    )
+    data = settings.get("datadir") or check.batch.look_up(query_default_data_directory, program)
+    check.require_data_directory(data, account)
+    check.require_data_to_follow(data)
     for directory in settings.get("tmpdir", "").split(":"):
         if directory.startswith("/") and not directory.startswith(("/run/", "/var/run/")):
             check.require_data_directory(directory, account)
@@ -176,7 +177,8 @@ def check_postgres(check: Inspection) -> None:
         return
     check.require_port(done.stdout.strip(), "" if check.addresses else "127.0.0.1")
     if config.find_values("data_directory") or Path(directory, "PG_VERSION").exists():
-        _require_postgres_data(check, query("data_directory"), account)
+        _require_postgres_data(check, data := query("data_directory"), account)
+        check.require_data_to_follow(data)
     if config.find_values("hba_file"):
         check.read_config(query("hba_file"), account)
     if query("ssl") == "on" and (certificate := query("ssl_cert_file")).startswith("/"):
@@ -242,6 +244,8 @@ def check_redis(check: Inspection) -> None:
 
     if (directory := check.get("directory") or find_setting("dir")).startswith("/"):
         check.require_data_directory(directory, account)
+        if not is_false_value(check.get("durable")):  # it is declared a cache
+            check.require_data_to_follow(directory)
     check.require_log_file(find_setting("logfile"), account)
     check.require_port(find_setting("port", "6379"), "" if check.addresses else find_setting("bind"))
     for file in config.find_values("include|loadmodule|aclfile"):

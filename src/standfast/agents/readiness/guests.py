@@ -4,6 +4,7 @@ import math
 import re
 import shlex
 import shutil
+from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from pathlib import Path
 from xml.etree import ElementTree
@@ -26,6 +27,11 @@ _MIB = {"KiB": 1 / 1024, "MiB": 1, "M": 1, "GiB": 1024, "G": 1024}
 _PULL_OPTIONS = frozenset(
     ("--arch", "--authfile", "--cert-dir", "--creds", "--decryption-key", "--os", "--platform", "--variant")
 )
+_NOT_DATA = tuple(
+    f"/{name}/"
+    for name in ("dev", "etc", "proc", "run", "sys", "tmp", "usr", "var/cache", "var/log", "var/run")
+)
+_VOLUMES = {"docker": "/var/lib/docker/volumes", "podman": "/var/lib/containers/storage/volumes"}
 _QEMU_DEFINITIONS = "/etc/libvirt/qemu"
 
 
@@ -47,6 +53,10 @@ def check_container(check: Inspection) -> None:
         )
         if name in running.stdout.split():
             check.report_duplicate(f'the container "{name}"', f"{engine} stop {shlex.quote(name)}")
+    for source in list_writable_volumes(words):
+        path = _locate_volume(engine, source)
+        if not check.batch.find_cluster_mount(path) and not Path(path).is_file():
+            check.require_data_to_follow(path)
     for option, value in options:
         source, colon, _ = value.partition(":")
         if option in {"-v", "--volume"} and colon and source.startswith("/") and engine == "podman":
@@ -70,6 +80,33 @@ def check_container(check: Inspection) -> None:
             done = check.batch.look_up(run_query, (engine, "network", "inspect", value))
             if re.search("not found|no such network", done.stderr, re.IGNORECASE):
                 check.report_fault(f'{engine} has no network "{value}"', "create it", check.find_provider())
+
+
+def list_writable_volumes(words: Sequence[str]) -> Iterator[str]:
+    """Yield the directory or the volume name of each mount in the options of `run` that may hold a container's data."""
+    for option, value in (*pairwise(words), *(word.partition("=")[::2] for word in words)):
+        source, flags = "", []
+        if option in {"-v", "--volume"} and ":" in value:
+            source, _, *rest = value.split(":")
+            flags = ",".join(rest).split(",")
+        elif option == "--mount":
+            flags = value.split(",")
+            source = next(
+                (flag.partition("=")[2] for flag in flags if flag.startswith(("src=", "source="))), ""
+            )
+        is_read_only = any(re.fullmatch(r"(ro|readonly)(=(true|1))?|O|type=image", flag) for flag in flags)
+        if (
+            source
+            and not is_read_only
+            and not f"{source.rstrip('/')}/".startswith(_NOT_DATA)
+            and source != "/"
+        ):
+            yield source
+
+
+def _locate_volume(engine: str, source: str) -> str:
+    """Return the directory of a bind mount, or of a named volume with the engine's default storage."""
+    return source if "/" in source else f"{_VOLUMES[engine]}/{source}"
 
 
 def _would_activate_daemon(*sockets: str) -> bool:

@@ -7,19 +7,21 @@ import grp
 import hashlib
 import os
 import pwd
+import shlex
 import stat
 from collections.abc import Callable, Hashable
 from pathlib import Path
 from typing import cast
 
 from standfast.agents.contract import OperationError
-from standfast.conf.agent_traits import OCF_FILE_SYSTEM, Trait, select_builtin_types
+from standfast.conf.agent_traits import OCF_FILE_SYSTEM, Trait, has_trait, select_builtin_types
 from standfast.conf.redact import redact_agent_output, redact_value
 from standfast.decoding import collapse_to_line
 from standfast.linux.files import read_file
 from standfast.linux.mount_table import list_mounts
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.readiness import (
+    CERTIFICATE_PREFIX,
     FINDING_LENGTH_MAX,
     LOCAL_DATA_PREFIX,
     CheckRequest,
@@ -45,6 +47,13 @@ _PROGRAM_DIRECTORIES = frozenset(("bin", "sbin", "init.d"))  # any other empty o
 _PREPARING_TYPES = frozenset(("hook", "ExecStartPre", "oneshot"))
 _ARBITRARY_TYPES = _PREPARING_TYPES | {"script", "systemd", "process"}  # their start can create anything
 _SHARED_STORAGE_TYPES = select_builtin_types(Trait.FILE_SYSTEM) | {OCF_FILE_SYSTEM}
+_DATABASE_TYPES = frozenset(
+    ("mariadb", "mysql", "openldap", "postgres-8")
+)  # a copy of their files is not usable
+_SHARED_TYPES = frozenset(
+    ("9p", "ceph", "cifs", "gfs2", "lustre", "nfs", "nfs4", "ocfs2", "smb3", "virtiofs")
+)
+_LOCAL_FUSE_TYPES = frozenset(("fuse.fuse-overlayfs", "fuse.lxcfs"))
 _ACCESS_VERBS = {os.R_OK: "read", os.W_OK: "write to", os.X_OK: "access"}
 
 
@@ -340,6 +349,43 @@ class Inspection:
             return
         self.facts.add(NodeFact(FactKind.FILE, _make_printable(name), hashlib.sha256(data).hexdigest()[:8]))
 
+    def record_certificate(self, path: str, key: str, notice_s: int, expiry_s: int) -> None:
+        """Record a certificate's key file, its expiry, and from when that is a problem."""
+        name = _make_printable(f"{CERTIFICATE_PREFIX}{path}")
+        self.facts.add(NodeFact(FactKind.FILE, name, f"{notice_s} {expiry_s} {_make_printable(key)}"))
+
+    def require_data_to_follow(self, path: str) -> None:
+        """Record that the service would serve other data here, unless a directory is shared, copied or disposable."""
+        # Nodes below a prefix share the machine's files.
+        if not self.service.needs_data or self.batch.request.prefix or self._may_follow(path):
+            return
+        choices = (
+            f"copy them with the resource: directory path={shlex.quote(path)}"
+            if self.resource.type.lower() not in _DATABASE_TYPES
+            else "replicate the database"
+        )
+        self._add_finding(
+            Readiness.NOT_READY,
+            f"the data in {path} stay on each node's own disk",
+            f"{choices}; or put them on a shared disk; or give the service the setting local_data=disposable",
+            FindingKind.LOCAL_DATA,
+        )
+
+    def _may_follow(self, path: str) -> bool:
+        """Return whether a directory, or a part of it, is or may be the same on the service's next node."""
+        resources = (*self.service.providers, *self.service.resources)
+        if any(map(_may_mount_anything, resources)) or self.batch.find_cluster_mount(
+            path, self._real_mount_points
+        ):
+            return True
+        copied = (resource.get("path") for resource in resources if resource.type == "directory")
+        shared = (mount.point for mount in self.batch.look_up(list_mounts) if _is_shared_type(mount.kind))
+        real = Path(os.path.realpath(path))
+        return any(
+            real.is_relative_to(place) or Path(place).is_relative_to(real)
+            for place in (*map(os.path.realpath, filter(None, copied)), *self._real_mount_points, *shared)
+        )
+
     def record_local_data(self, path: Path, read: Callable[[Path], bytes]) -> None:
         """Record a digest of data that a server writes, if its service has a disk and a failover would not move the data.
 
@@ -370,6 +416,21 @@ class Inspection:
 def get_mount_point(resource: ResourceToCheck) -> str:
     """Return the directory on which a resource mounts a file system, or ""."""
     return resource.get("directory" if resource.type.lower().endswith(".filesystem") else "mountpoint")
+
+
+def _may_mount_anything(resource: ResourceToCheck) -> bool:
+    """Return whether a resource may bring a service's data, at a place that its parameters do not tell."""
+    is_storage_agent = bool(resource.agent) and has_trait(resource.type, Trait.STORAGE)
+    return (
+        is_storage_agent
+        or resource.type == "script"
+        or resource.get("unit").endswith((".mount", ".automount"))
+    )
+
+
+def _is_shared_type(kind: str) -> bool:
+    """Return whether a type of file system shows the same files on several machines, as GlusterFS or an S3 bucket do."""
+    return kind in _SHARED_TYPES or (kind.startswith("fuse.") and kind not in _LOCAL_FUSE_TYPES)
 
 
 def get_instance_name(resource: ResourceToCheck) -> str:

@@ -22,6 +22,7 @@ from standfast.this_machine.site_environment import locate_site_environment, rea
 
 ELF_MAGIC = b"\x7fELF"
 
+_DIGEST_BYTES = 1024 * 1024  # a compiled program has its build ID there
 _HEAD_BYTES = 64 * 1024
 _INTERPRETERS_MAX = 4  # nested ones, as in execve(2)
 _INTERPRETER = re.compile(r"(perl|python|ruby|php|node|nodejs|java|(ba|da|k|z)?sh)[\d.]*")
@@ -103,16 +104,27 @@ def require_command(
     check: Inspection, words: Sequence[str], account: Account, *, has_own_paths: bool = False
 ) -> None:
     """Check a command's program, the script that an interpreter is given, and the configuration files it names."""
-    require_program(check, words[0], account, has_own_paths=has_own_paths)
+    if require_program(check, words[0], account, has_own_paths=has_own_paths):
+        _record_own_program(check, words[0])
     if _INTERPRETER.fullmatch(Path(words[0]).name):
         script = next((word for word in words[1:] if word not in {"-u", "-B", "-jar"}), "")
         if script.startswith("/") and "$" not in script and check.require_path(script, is_program=True):
             check.require_access(script, account, os.R_OK)
+            _record_own_program(check, script)
     for before, word in pairwise(words):
         option, _, file = word.partition("=") if word.startswith("-") else (before, "", word)
         is_config = re.fullmatch(r"/[\w./@+-]+", file) and file.endswith(_CONFIG_SUFFIXES)
         if is_config and (file.startswith("/etc/") or _CONFIG_OPTION.fullmatch(option)):
             check.read_config(file, account)
+
+
+def _record_own_program(check: Inspection, path: str) -> None:
+    """Record a digest of a program that no package manager keeps equal on the nodes. Only its beginning is read."""
+    real = os.path.realpath(path)
+    is_packaged = real.startswith(SYSTEM_DIRECTORIES) and not real.startswith("/usr/local/")
+    if not is_packaged and Path(real).is_file():
+        with Path(real).open("rb") as file:
+            check.record_digest(path, b"%d %b" % (os.fstat(file.fileno()).st_size, file.read(_DIGEST_BYTES)))
 
 
 def require_kernel_module(check: Inspection, name: str, feature: str) -> None:

@@ -22,6 +22,7 @@ from standfast.agents.readiness.config_files import (
     ConfigFiles,
     choose_file,
     find_values,
+    read_certificate,
     read_config_files,
     report_invalid_config,
     require_certificate,
@@ -163,6 +164,7 @@ def _check_nginx_directives(check: Inspection, main: str, directives: Sequence[D
     values = " ".join(value for directive in directives for value in directive.values)
     zones = {"off", *re.findall(r"zone=([^\s:]+):", values)}
     created = set[Path]()
+    _read_nginx_certificates(check, directives)
     for directive in directives:
         if (
             not directive.values
@@ -174,8 +176,6 @@ def _check_nginx_directives(check: Inspection, main: str, directives: Sequence[D
             check.require_user(value)
         elif directive.name in {"access_log", "error_log", "pid"}:
             check.require_log_file(value)
-        elif directive.name == "ssl_certificate" and value.startswith("/"):
-            require_certificate(check, value)
         elif directive.name == "root":
             _record_presence(check, value)
         elif _NGINX_DIRECTORY.fullmatch(directive.name) and value.startswith("/"):
@@ -193,6 +193,19 @@ def _check_nginx_directives(check: Inspection, main: str, directives: Sequence[D
             check.require_port(port, address.strip("[]*") or _ALL_IPV4)
             with suppress(ValueError):  # a wildcard, a host name or a Unix socket
                 _require_local_address(check, address.strip("[]"))
+
+
+def _read_nginx_certificates(check: Inspection, directives: Sequence[Directive]) -> None:
+    """Read the certificates. nginx pairs them with the keys in order, and has itself checked that they match."""
+    certificates, keys = (
+        [directive.values[0] for directive in directives if directive.name == name and directive.values]
+        for name in ("ssl_certificate", "ssl_certificate_key")
+    )
+    for certificate, key in zip_longest(
+        certificates, keys if len(keys) == len(certificates) else (), fillvalue=""
+    ):
+        if certificate.startswith("/") and "$" not in certificate:
+            read_certificate(check, certificate, "" if "$" in key else key)
 
 
 def _require_local_address(check: Inspection, text: str) -> None:
@@ -223,6 +236,16 @@ def check_haproxy(check: Inspection, words: Sequence[str], variables: Mapping[st
         if (done := run_query(command, variables=variables)).returncode:
             alerts = "\n".join(re.findall(r"\[ALERT\].*", done.stderr))
             report_invalid_config(check, paths[0], alerts.replace("[", " "), command)
+        else:
+            _read_haproxy_certificates(check, paths)
+
+
+def _read_haproxy_certificates(check: Inspection, paths: Sequence[str]) -> None:
+    texts = (Path(path).read_text(errors="replace") for path in paths if Path(path).is_file())
+    for line in (line for text in texts for line in re.findall(r"(?m)^[ \t]*+bind[ \t][^#\n]*+", text)):
+        for path in re.findall(r"\scrt\s++(/\S++)", line):
+            if not check.defer_if_mounted(path) and Path(path).is_file():
+                read_certificate(check, path, f"{path}.key" if Path(f"{path}.key").exists() else "")
 
 
 def check_php_fpm(check: Inspection, words: Sequence[str], variables: Mapping[str, str]) -> None:
@@ -307,6 +330,7 @@ def check_openldap(check: Inspection) -> None:
         config = read_config_files(check, main, "include", base="/")
     for directory in config.find_values("directory|olcDbDirectory:"):
         check.require_data_directory(directory, None if group else account)
+        check.require_data_to_follow(directory)
     if config.is_complete and not any(
         map(check.defer_if_mounted, config.find_values(r"(?:olc)?TLS\w+File:?"))
     ):

@@ -81,6 +81,10 @@ def check_unit(check: Inspection) -> None:
     check.earlier = earlier
     if unit.get("LoadState") != "loaded":
         return
+    # A built-in server's unit is only its way to start, and its own check knows its data.
+    for directory in unit.get("StateDirectory", "").split() if check.resource.type == "systemd" else ():
+        parent = "/var/lib/private" if unit.get("DynamicUser") == "yes" else "/var/lib"
+        check.require_data_to_follow(f"{parent}/{directory.partition(':')[0]}")
     check.record_digest(name, (customized := _read_unit_text(unit, "/etc/")).encode())
     if check.resource.type == "systemd" and name in _DEFAULT_SERVERS:
         if all(map(_HARMLESS_SETTING.match, re.findall(r"(?m)^\s*(\w+)\s*=", customized))):

@@ -67,5 +67,8 @@ def _render_row(row: ServiceReadiness) -> Iterator[str]:
         if all(finding.node != node for finding in row.findings):
             yield f"  {node}: it is offline, or has not reported yet"
     for file in row.differences:
-        hint = f"; if that is intended, run: standfast service check --accept {name}"
+        hint = (
+            f"; copy it with: standfast service copy-files {name} --from NODE"
+            f"; if the difference is intended, run: standfast service check --accept {name}"
+        )
         yield f"  {file.describe()}{' (accepted)' if file.is_accepted else hint}"

@@ -9,6 +9,8 @@ from itertools import pairwise
 from typing import TextIO
 lazy from shlex import quote
 
+from msgspec.structs import replace
+
 from standfast.alerting.service_summary import summarize_services
 from standfast.cli.rhcs import clustat
 from standfast.cli.service_state import qualify_service_name
@@ -27,6 +29,7 @@ from standfast.wire.control.status_rows import (
     list_notable_rows,
     list_resource_parts,
 )
+from standfast.wire.health import ProblemKind
 from standfast.wire.node_maintenance import index_maintained_services, list_nodes_in_maintenance
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.storage_overview import list_storage_states
@@ -187,11 +190,18 @@ def main(
             render_clones_and_attributes(answer)
             + render_storage_summary(answer)
             + _render_table(answer, ("Resource", "State"), list_resource_parts(answer))
-            + render_warnings_and_notes(answer)
+            + render_warnings_and_notes(_omit_file_notices(answer))
         )
         ends_with_blank = not answer.services and (not details or details.endswith("\n\n"))
         out.write(details + ("" if ends_with_blank else "\n") + _render_verdict(answer))
     return status
+
+
+def _omit_file_notices(status: Status) -> Status:
+    """Return the status without the lines about differing and expiring files, which the verdict has as problems."""
+    kinds = (ProblemKind.FILE_DIFFERS, ProblemKind.CERTIFICATE_EXPIRES)
+    texts = tuple(problem.text for problem in status.problems or () if problem.kind in kinds)
+    return replace(status, worries=tuple(line for line in status.worries if not line.startswith(texts)))
 
 
 def _render_verdict(status: Status) -> str:

@@ -1,6 +1,7 @@
 """Derives the readiness rows of the status, and their problems, from the results that the members have reported."""
 
 from collections.abc import Iterable, Iterator, Mapping
+from operator import attrgetter
 
 from msgspec.structs import replace
 
@@ -15,12 +16,13 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.scheduler.placement import PlacementContext, make_constraints
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
 from standfast.wire.attributes import CLUSTER, NodeAttribute
-from standfast.wire.control.readiness import FileDifference, NodeFinding, ServiceReadiness
+from standfast.wire.control.readiness import Certificate, FileDifference, NodeFinding, ServiceReadiness
 from standfast.wire.health import Place, Problem, ProblemKind, Remedy, RemedyOperation, Severity
 from standfast.wire.node_maintenance import MAINTENANCE_ATTRIBUTE
-from standfast.wire.readiness import FindingKind, Readiness, ServiceResult
+from standfast.wire.readiness import CERTIFICATE_PREFIX, FindingKind, NodeFact, Readiness, ServiceResult
 
 ACCEPTED_FILE_PREFIX = "#accepted-file:"
+_DAY_S = 86400
 
 
 def list_service_readiness(state: ClusterState, placement: PlacementContext) -> tuple[ServiceReadiness, ...]:
@@ -47,9 +49,9 @@ def list_service_readiness(state: ClusterState, placement: PlacementContext) -> 
 
 
 def list_readiness_problems(
-    state: ClusterState, rows: Iterable[ServiceReadiness], placement: PlacementContext
+    state: ClusterState, rows: Iterable[ServiceReadiness], placement: PlacementContext, time_s: int
 ) -> Iterator[Problem]:
-    """Yield a problem for each node that is not ready for a service, and a notice for each differing file."""
+    """Yield a problem for each node that is not ready for a service, and for each expiring or differing file."""
     nodeids = {node.name: node.nodeid for node in state.config.nodes}
     for row in rows:
         for node in row.not_ready:
@@ -57,6 +59,8 @@ def list_readiness_problems(
             if record is not None and not _is_down(record):
                 nodeid = nodeids[node]
                 finding = next(finding for finding in row.findings if finding.node == node)
+                if finding.kind == FindingKind.LOCAL_DATA:
+                    continue
                 is_duplicate = finding.kind == FindingKind.DUPLICATE
                 if is_duplicate and record.owner in {None, nodeid}:  # the next check removes the finding
                     continue
@@ -70,11 +74,66 @@ def list_readiness_problems(
                 verb = "also runs on" if is_duplicate else f"cannot {_describe_start(record, nodeid)}"
                 yield _build_problem(row.service, verb, finding, severity)
         yield from _list_suspected_duplicates(state, row)
+        yield from _list_local_data(state, row)
+        yield from _list_expiring_certificates(state, row, time_s)
         yield from (
-            _build_notice(row.service, difference)
+            _build_notice(state, row, difference)
             for difference in row.differences
             if not difference.is_accepted
         )
+
+
+def _choose_severity(state: ClusterState, service: ServiceName) -> Severity:
+    record = state.service(service)
+    is_disabled = record is not None and record.state is ServiceState.DISABLED
+    return Severity.HINT if is_disabled else Severity.DANGER
+
+
+def _list_local_data(state: ClusterState, row: ServiceReadiness) -> Iterator[Problem]:
+    """Yield one problem for all nodes that would serve other data, because its remedy is not on any of them."""
+    if findings := [finding for finding in row.findings if finding.kind == FindingKind.LOCAL_DATA]:
+        finding = replace(findings[0], node=", ".join(sorted({finding.node for finding in findings})))
+        severity = _choose_severity(state, row.service)
+        yield replace(
+            _build_problem(row.service, "would serve other data on", finding, severity),
+            key=f"local-data:{row.service}",
+            about=row.service,
+            node="",
+            advice=finding.remedy,
+            remedy=None,
+        )
+
+
+def _list_expiring_certificates(state: ClusterState, row: ServiceReadiness, time_s: int) -> Iterator[Problem]:
+    name = shorten_service_name(row.service)
+    for path in sorted(
+        {certificate.path for certificate in row.certificates if certificate.notice_s <= time_s}
+    ):
+        copies = sorted((copy for copy in row.certificates if copy.path == path), key=attrgetter("expiry_s"))
+        first, latest = copies[0], copies[-1]
+        nodes = ", ".join(copy.node for copy in copies if copy.notice_s <= time_s)
+        left_s = first.expiry_s - time_s
+        when = "has expired" if left_s <= 0 else f"expires within {-(-left_s // _DAY_S)} d"
+        text, is_renewed = f"the certificate {path} on {nodes} {when}", latest.notice_s > time_s
+        yield Problem(
+            severity=_choose_severity(state, row.service),
+            text=f"{name}: {text}",
+            place=Place("services", row.service),
+            about=path,
+            key=f"certificate:{row.service}:{path}",
+            kind=ProblemKind.CERTIFICATE_EXPIRES.value,
+            subject=name,
+            subjects=(row.service,),
+            state=text,
+            advice=f"copy the renewed one, and then apply it with: standfast service reload {name}"
+            if is_renewed
+            else f"renew it, and on that node run: standfast service copy-files {name}",
+            remedy=_build_copy_remedy(row.service, latest.node) if is_renewed else None,
+        )
+
+
+def _build_copy_remedy(service: ServiceName, source: str) -> Remedy:
+    return Remedy(RemedyOperation.COPY_FILES.value, (service,), source)
 
 
 def _list_suspected_duplicates(state: ClusterState, row: ServiceReadiness) -> Iterator[Problem]:
@@ -97,6 +156,7 @@ def _build_row(
         return ServiceReadiness(service=service, ready=tuple(results))
     nodes: dict[Readiness, list[str]] = {readiness: [] for readiness in Readiness}
     findings: list[NodeFinding] = []
+    certificates: list[Certificate] = []
     files: dict[str, dict[str, list[str]]] = {}
     for node, result in results.items():
         nodes[result.readiness if result else Readiness.UNKNOWN].append(node)
@@ -112,7 +172,9 @@ def _build_row(
             for finding in (result.findings if result else ())
         )
         for fact in result.facts if result else ():
-            if not fact.must_match_owner:
+            if fact.name.startswith(CERTIFICATE_PREFIX):
+                certificates.append(_parse_certificate(node, fact))
+            elif not fact.must_match_owner:
                 files.setdefault(fact.name, {}).setdefault(fact.value, []).append(node)
     return ServiceReadiness(
         service=service,
@@ -125,7 +187,14 @@ def _build_row(
             for path, holders in files.items()
             if len(holders) > 1
         ),
+        certificates=tuple(certificates),
     )
+
+
+def _parse_certificate(node: str, fact: NodeFact) -> Certificate:
+    notice, expiry, key = fact.value.split(" ", 2)
+    path = fact.name.removeprefix(CERTIFICATE_PREFIX)
+    return Certificate(node=node, path=path, key=key, notice_s=int(notice), expiry_s=int(expiry))
 
 
 def _build_difference(
@@ -179,8 +248,18 @@ def _build_problem(service: ServiceName, verb: str, finding: NodeFinding, severi
     )
 
 
-def _build_notice(service: ServiceName, difference: FileDifference) -> Problem:
-    name = shorten_service_name(service)
+def _choose_source(state: ClusterState, row: ServiceReadiness, difference: FileDifference) -> str:
+    """Return the node whose file is probably the right one: the latest certificate, or the one that is being served."""
+    if copies := [certificate for certificate in row.certificates if certificate.path == difference.path]:
+        return max(copies, key=attrgetter("expiry_s")).node
+    record = state.service(row.service)
+    if record is not None and record.owner is not None:
+        return state.name_of(record.owner)
+    return max(difference.groups, key=len)[0]
+
+
+def _build_notice(state: ClusterState, row: ServiceReadiness, difference: FileDifference) -> Problem:
+    service, name = row.service, shorten_service_name(row.service)
     return Problem(
         severity=Severity.HINT,
         text=f"{name}: {difference.describe()}",
@@ -191,6 +270,7 @@ def _build_notice(service: ServiceName, difference: FileDifference) -> Problem:
         subject=name,
         subjects=(service,),
         state=difference.describe(),
-        advice="copy the file, or accept the difference",
-        remedy=Remedy(RemedyOperation.ACCEPT_FILES.value, (service,)),
+        advice="copy the file from the node with the right one, or accept the difference with: "
+        f"standfast service check --accept {name}",
+        remedy=_build_copy_remedy(service, _choose_source(state, row, difference)),
     )

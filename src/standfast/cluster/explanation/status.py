@@ -143,7 +143,7 @@ def build_cluster_status(
                 for record in state.services
             )
             readiness = list_service_readiness(state, context.placement)
-            not_ready += list_readiness_problems(state, readiness, context.placement)
+            not_ready += list_readiness_problems(state, readiness, context.placement, time_s)
             capacity = _list_capacity_usage(config, context)
             members = {member.nodeid for member in state.members}
             services, clones = add_clone_status(services, context.placement, state.requests, members)

@@ -24,6 +24,7 @@ from standfast.wire.reasons import Reason
 FIELDS_SINCE: dict[str, int] = {
     **{f"Service.{attribute.field}": attribute.since for attribute in LATER_ATTRIBUTES},
     "Maintenance.leases": 8,
+    "ServiceToCheck.needs_data": 8,
     "Objection.is_sole_copy": 8,
     "Cut.method": 8,
     "FenceDaemon.forbids_power_probe": 8,

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 from msgspec.structs import replace
 
+from standfast.alerting.problem_builder import shorten_service_name
 from standfast.cluster.participant import Participant, compute_permission
 from standfast.cluster.services.readiness import describe_obstacle, get_instance_on
 from standfast.cluster.services.scheduler_input import build_scheduler_context
@@ -29,6 +30,7 @@ from standfast.wire.control.readiness import (
     ReadinessAnswer,
     ReadinessQuestion,
 )
+from standfast.wire.protocol_versions import LOCAL_DATA_SINCE
 from standfast.wire.readiness import FindingKind, Readiness, ServiceResult
 
 PROPOSED_SERVICES_MAX = 100  # in one plan, running services first; no more could be checked in its time
@@ -135,7 +137,26 @@ class ReadinessHandler:
             for finding in result.findings
             if finding.kind == FindingKind.STATIC_ADDRESS
         )
-        return replace(plan, obstacles=tuple(obstacles), losses=(*plan.losses, *losses))
+        stranded = [] if is_rollback else await asyncio.to_thread(self._list_stranded_data, state, results)
+        return replace(plan, obstacles=tuple(obstacles), losses=(*plan.losses, *losses, *stranded))
+
+    def _list_stranded_data(
+        self, state: ClusterState, results: Mapping[tuple[ServiceName, str], ServiceResult]
+    ) -> list[Loss]:
+        """Return the data of new resources that would stay behind. Those of existing ones do not prevent an edit."""
+        findings = {
+            (name, finding.resource, finding.cause, finding.remedy)
+            for (name, _), result in results.items()
+            for finding in result.findings
+            if finding.kind == FindingKind.LOCAL_DATA
+        }
+        services = self._collect_needs(state.config).services.values() if findings else ()
+        known = {f"{resource.type}:{resource.name}" for service in services for resource in service.resources}
+        return [
+            Loss(name, f"{shorten_service_name(name)} would serve other data after a move: {cause}; {remedy}")
+            for name, resource, cause, remedy in sorted(findings)
+            if resource not in known
+        ]
 
     def _build_questions(
         self, state: ClusterState, new: Cluster, names: list[ServiceName]
@@ -153,7 +174,11 @@ class ReadinessHandler:
             # A service that the change removes or renames still holds its ports.
             has_predecessor = not active.issubset(configured)
             services = tuple(
-                replace(needs.services[name], is_active_here=name in active or has_predecessor)
+                replace(
+                    needs.services[name],
+                    is_active_here=name in active or has_predecessor,
+                    needs_data=needs.services[name].needs_data and state.protocol >= LOCAL_DATA_SINCE,
+                )
                 for name in names
                 if name in configured
                 and constraints.is_eligible(get_instance_on(configured[name], node.name), node.nodeid)

@@ -72,6 +72,7 @@ def collect_service_needs(
             name: ServiceToCheck(
                 name=name,
                 resources=own,
+                needs_data=_needs_data(configured[name], config),
                 providers=tuple(
                     resource for other in _list_providers(name, configured) for resource in resources[other]
                 ),
@@ -181,6 +182,13 @@ def _set_agent(resource: ResourceToCheck, programs: Mapping[str, AgentProgram]) 
     if "/" not in program.path:
         return replace(resource, agent="", agent_directory="")
     return replace(resource, agent=program.path, agent_directory=program.directory)
+
+
+def _needs_data(service: Service, config: Cluster) -> bool:
+    """Return True if a service can move between nodes and needs its data there. Each copy of a clone has its own."""
+    domain = next((domain for domain in config.rm.domains if domain.name == service.domain), None)
+    nodes = sum(domain is None or domain.allows(node.name) for node in config.nodes)
+    return nodes > 1 and service.clone is None and not service.has_disposable_data
 
 
 def _list_providers(name: ServiceName, services: Mapping[ServiceName, Service]) -> list[ServiceName]:

@@ -16,6 +16,8 @@ from standfast.operations.services.readiness import find_start_obstacles
 from standfast.operations.services.selection import is_progressing, select_services
 from standfast.text import replace_unprintable
 from standfast.wire.control.protocol import GetStatus, Move, ServiceStatus, Status
+from standfast.wire.control.readiness import NodeFinding
+from standfast.wire.readiness import FindingKind
 
 SERVING_S_MAX = 300  # longer than an endpoint's default startup_wait
 _FAILURE_S_MIN = 2.0  # a shorter failure may be the gap between two steps of the scheduler
@@ -54,13 +56,17 @@ def find_failing_starts(
         found.setdefault(name, []).extend(findings)
     return {
         get_configured_name(name): replace_unprintable(
-            f"{shorten_service_name(get_configured_name(name))} cannot start on {node}: "
+            f"{shorten_service_name(get_configured_name(name))} {_describe_failure(finding)} {node}: "
             f"{finding.cause}{finding.remedy and '; '}{finding.remedy}"
         )
         for name, node in index_start_nodes(predict()).items()
         for finding in reversed(found.get(get_configured_name(name), ()))
         if finding.node == node
     }
+
+
+def _describe_failure(finding: NodeFinding) -> str:
+    return "would serve other data on" if finding.kind == FindingKind.LOCAL_DATA else "cannot start on"
 
 
 def describe_refusal(failing: dict[ServiceName, str]) -> str:

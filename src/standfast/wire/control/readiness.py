@@ -41,6 +41,16 @@ class FileDifference(Struct, frozen=True, kw_only=True):
         return f"{self.path} differs between {' and '.join(groups)}"
 
 
+class Certificate(Struct, frozen=True, kw_only=True):
+    """A certificate that a server would use on a node. Times are Unix times, and `key` is a file or ""."""
+
+    node: str
+    path: str
+    key: str
+    notice_s: int  # from then on, its expiry is a problem
+    expiry_s: int
+
+
 class ServiceReadiness(Struct, frozen=True, kw_only=True):
     """The results for a service or clone. A node that may not run the service appears in no field."""
 
@@ -50,6 +60,7 @@ class ServiceReadiness(Struct, frozen=True, kw_only=True):
     unknown: tuple[str, ...] = ()  # one without a finding is offline, or has not reported yet
     findings: tuple[NodeFinding, ...] = ()
     differences: tuple[FileDifference, ...] = ()
+    certificates: tuple[Certificate, ...] = ()
 
     def get_readiness(self, node: str) -> Readiness | None:
         """Return the result for a node, or None if it may not run the service."""

@@ -43,6 +43,9 @@ PEERS_DIRECTORY = "peers"  # in the state directory: one NODE.json for each pair
 LIVE_CHANGE_MARKER = "live-change"  # in the state directory: records a live change that has not finished
 
 ALERTS_FILE = "etc/cluster/alerts.toml"
+REPLACED_FILES = (
+    "var/backups/standfast"  # has the last version of each file that InstallServerFiles has replaced
+)
 CERTIFICATE_FILES = ("cert9.db", "key4.db")
 SITE_DIRECTORIES = ("etc/cluster", "etc/corosync/qdevice")
 _NAME_BYTES_MAX, _PATH_BYTES_MAX = 255, 4094  # the limits of Linux, without the leading slash
@@ -182,6 +185,19 @@ class InstallAlerts(Struct, frozen=True, tag="install-alerts", forbid_unknown_fi
     dry_run: bool = False
 
 
+class ExportServerFiles(Struct, frozen=True, tag="export-server-files", forbid_unknown_fields=True):
+    """Return the regular files at these absolute paths or patterns, as the `site_files` of `files`."""
+
+    paths: tuple[str, ...]
+
+
+class InstallServerFiles(Struct, frozen=True, tag="install-server-files", forbid_unknown_fields=True):
+    """Write files anywhere, and save those that they replace. Return the `paths` of those that differed."""
+
+    files: tuple[SiteFile, ...]
+    dry_run: bool = False
+
+
 NodeStep = (
     Inspect
     | ProbeLinks
@@ -199,6 +215,8 @@ NodeStep = (
     | CheckQuorumServer
     | InstallQuorumCertificates
     | InstallAlerts
+    | ExportServerFiles
+    | InstallServerFiles
     | InspectPostgresql
     | CheckPostgresqlTarget
     | ReleasePostgresql
@@ -252,6 +270,7 @@ class StepResult(Struct, frozen=True, kw_only=True):
     port: PortFacts | None = None
     files: NodeFiles | None = None
     answer: RelayedAnswer | None = None
+    paths: tuple[str, ...] = ()
     store: bytes = b""
     comparison: StoreComparison | None = None
     postgresql: PostgresqlServer | None = None

@@ -50,6 +50,7 @@ from standfast.wire.control.readiness import (
     ReadinessQuestion,
 )
 from standfast.wire.health import Check, WarningFields
+from standfast.wire.protocol_versions import LOCAL_DATA_SINCE
 from standfast.wire.readiness import (
     CheckRequest,
     FindingKind,
@@ -151,7 +152,10 @@ class ReadinessSubsystem(Subsystem):
             if now_s >= retry_at_s:
                 retry_at_s = now_s + RETRY_S
                 due = {
-                    result.name for result in self._results or () if result.readiness is Readiness.NOT_READY
+                    result.name
+                    for result in self._results or ()
+                    if result.readiness is Readiness.NOT_READY
+                    and result.findings[0].kind != FindingKind.LOCAL_DATA
                 }
             if now_s >= all_at_s:
                 all_at_s, due = now_s + INTERVAL_S, set(self._checked)
@@ -343,6 +347,9 @@ class ReadinessSubsystem(Subsystem):
                     is_active_here=me.nodeid in record.may_run_on and not is_only_probed,
                     listeners=owner.listeners,
                     disks=record.disks,
+                    needs_data=needs.services[service.name].needs_data
+                    and state.protocol >= LOCAL_DATA_SINCE
+                    and (record.owner or record.last_owner) not in (None, me.nodeid),
                 )
                 has_started = record.owner == me.nodeid and record.state is ServiceState.STARTED
                 # An operator may move a frozen service by hand.
