@@ -13,6 +13,7 @@ QUESTION = re.compile(
 
 # The number of places in each module that ask. Add one only for a new command or a new option.
 QUESTIONS = {
+    "agents/adopt/creation.py": 1,
     "cli/admin/change.py": 1,
     "cli/admin/editor.py": 2,
     "cli/cluster/maintenance.py": 1,

@@ -149,7 +149,7 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("service freeze", "Do not start, stop, move or recover a service until it is unfrozen"),
         ("service unfreeze", "Manage a frozen service again"),
         ("service unlock", "Let services start again after they were locked", "standfast.cli.services.unlock"),
-        ("service adopt", "Generate a service definition for a server on this machine", "standfast.agents.adopt.__main__"),
+        ("service adopt", "Make a service of a server that runs on this machine", "standfast.agents.adopt.__main__"),
         ("resource", "Add, change, move and remove the resources of a service", "standfast.cli.admin.resources"),
         ("resource add", "Add a resource to a service"),
         ("resource set", "Change a resource's parameters, monitor interval or timeouts"),

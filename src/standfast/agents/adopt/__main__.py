@@ -1,4 +1,4 @@
-"""standfast service adopt: proposes a cluster service for a server that runs on this machine."""
+"""standfast service adopt: proposes or creates a cluster service for a server that runs on this machine."""
 
 import os
 import re
@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 from msgspec import json
+from msgspec.structs import replace
 
 from standfast.agents.adopt.adoption import (
     BYTES_MAX,
@@ -14,21 +15,30 @@ from standfast.agents.adopt.adoption import (
     parse_adoption_json,
     render_report,
 )
+from standfast.agents.adopt.containers import find_running_container, propose_container_service
+from standfast.agents.adopt.creation import create_service
 from standfast.agents.adopt.looking import KINDS, AdoptOptions, propose_service
 from standfast.agents.adopt.node_check import list_unmet_requirements
+from standfast.agents.adopt.units import list_active_units
 from standfast.agents.contract import PROGRAM_PATH, OperationError
+from standfast.agents.programs import run_checked, run_systemctl_checked
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.command_line.dispatch import dispatch_command, run_program
 from standfast.decoding import UnreadableError, collapse_to_line
+from standfast.wire.agent_calls import normalize_unit_name
 
 PROGRAM = "standfast service adopt"
 LACKING, FAILED = 1, 2
+STOP_S_MAX = 600.0
 _LINE_CHARS_MAX = 1000
 
 
 @Command(
     PROGRAM,
-    Argument("[<server>]", f"{', '.join(kind.words[0] for kind in KINDS)}, or any systemd unit"),
+    Argument(
+        "[<server>]",
+        f"{', '.join(kind.words[0] for kind in KINDS)}, a systemd unit, or a Podman container",
+    ),
     Option("--address <address>", "The virtual IP at which clients reach the service", default=""),
     Option("--name <name>", "The service's name (default: the server's)", default=""),
     Option("--data <directory>...", "An additional directory that moves with the service"),
@@ -36,18 +46,19 @@ _LINE_CHARS_MAX = 1000
     Option("--agent", "Start the server through its resource agent even if SELinux is enforcing"),
     Option("--json", "Print JSON, which --check reads"),
     Option("--check <file>", "List what this node lacks to run the service; - is standard input"),
+    Option("--create", "Create the service, with a copy of its data on the other nodes"),
     Option("--replicas <nodes>", "Replicate PostgreSQL to these nodes, separated by commas"),
     Option("--read-address <address>", "With --replicas: a virtual IP for read-only clients"),
     Option("--replication <degrade|strict|async>", "With --replicas: the replication policy"),
-    Option("--requires <fencing|quorum>", "With --replicas: what a failover waits for"),
+    Option("--requires <fencing|quorum>", "What a failover waits for; implies --create"),
     Option("--health-port <port>", "With --replicas: the port of the HTTP health checks"),
-    Option("-n, --dry-run", "With --replicas: show the plan and change nothing"),
-    Option("--yes", "With --replicas: do not ask for confirmation"),
-    Option("--force", "With --replicas: proceed even if data would be lost", can_abbreviate=False),
+    Option("-n, --dry-run", "Show the plan of --create or --replicas, and change nothing"),
+    Option("--yes", "Do not ask for confirmation"),
+    Option("--force", "Proceed even if data would be lost", can_abbreviate=False),
     Option("--ssh-user <user>", "With --replicas: log in to other nodes as this user"),
     Option("--pair <node=code>...", "With --replicas: reach a node through its management agent"),
     description="Inspects the running server and prints its service definition, what must be identical on the other nodes, "
-    "and what to disable. Nothing is changed, except with --replicas (see: standfast replica adopt --help).",
+    "and what to disable. Nothing is changed, except with --create or --replicas (see: standfast replica adopt --help).",
     exit_status="0 on success, 1 if this node does not meet the requirements, 2 on failure.",
     exclusive=("--unit", "--agent"),
     inherits=False,
@@ -58,19 +69,14 @@ def main(args: Invocation) -> int:
         return dispatch_command(
             "standfast replica adopt", args.argv, args.out, args.err, args.environ, stdin=args.stdin
         )
-    for key in (
-        "read_address",
-        "replication",
-        "requires",
-        "health_port",
-        "dry_run",
-        "yes",
-        "force",
-        "ssh_user",
-        "pair",
-    ):
+    for key in ("read_address", "replication", "health_port", "ssh_user", "pair"):
         if args.values[key]:
             raise UsageError(f"--{key.replace('_', '-')} needs --replicas")
+    creates = bool(args.create or args.requires or args.dry_run)
+    if (args.yes or args.force) and not creates:
+        raise UsageError(f"--{'yes' if args.yes else 'force'} needs --create or --replicas")
+    if creates and (args.json or args.check is not None):
+        raise UsageError("--json and --check only inspect a server, so they cannot be combined with --create")
     if (args.server is None) == (args.check is None):
         raise UsageError(
             "specify either a server, or --check with the --json output from the node that runs it"
@@ -81,6 +87,8 @@ def main(args: Invocation) -> int:
     try:
         if args.check is not None:
             status, text = _check_node(_read_adoption_file(args.check), as_json=args.json)
+        elif creates:
+            return _create_service(args, replace(_validate_options(args), copies_data=True))
         else:
             wish = _validate_options(args)
             _require_root()
@@ -97,6 +105,23 @@ def main(args: Invocation) -> int:
         return FAILED
     args.out.write(text)
     return status
+
+
+def _create_service(args: Invocation, options: AdoptOptions) -> int:
+    _require_root()
+    is_unit = any(options.server in kind.words for kind in KINDS) or list_active_units(
+        normalize_unit_name(options.server)
+    )
+    if not is_unit and (container := find_running_container(options.server)):
+        adoption = propose_container_service(container, options)
+        return create_service(
+            args, adoption, lambda verb: run_checked(("podman", verb, container.name), package="podman")
+        )
+    adoption = propose_service(options)
+    units = list_active_units(*adoption.needs.idle_units)
+    return create_service(
+        args, adoption, lambda verb: run_systemctl_checked(verb, "--", *units, limit_s=STOP_S_MAX)
+    )
 
 
 def _validate_options(args: Invocation) -> AdoptOptions:

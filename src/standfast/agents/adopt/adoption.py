@@ -4,7 +4,7 @@ It is passed as JSON from the server's machine to `standfast service adopt --che
 """
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from enum import StrEnum
 from textwrap import fill
 from xml.sax.saxutils import quoteattr
@@ -86,7 +86,10 @@ class NodeRequirements(Struct, frozen=True, kw_only=True):
 
 
 class AdoptionPlan(Struct, frozen=True, kw_only=True):
-    """The complete result. `server` is the inspected unit, `node` its machine, and `service` the proposed XML."""
+    """The complete result. `server` is the inspected unit, `node` its machine, and `service` the proposed XML.
+
+    `commands` create that service: the arguments of `standfast` for each.
+    """
 
     format: int
     server: str
@@ -96,6 +99,7 @@ class AdoptionPlan(Struct, frozen=True, kw_only=True):
     notes: tuple[str, ...]
     steps: tuple[MigrationStep, ...]
     needs: NodeRequirements
+    commands: tuple[tuple[str, ...], ...] = ()
 
 
 def parse_adoption_json(data: bytes) -> AdoptionPlan:
@@ -109,6 +113,41 @@ def parse_adoption_json(data: bytes) -> AdoptionPlan:
 def render_element_xml(element: ConfElement) -> str:
     """Return an element as it is written into cluster.conf."""
     return "".join(f"{line}\n" for line in _render_xml_lines(element))
+
+
+def build_create_commands(service: ConfElement) -> tuple[tuple[str, ...], ...]:
+    """Return the arguments of the commands that create a service. It starts only once its nested resources exist."""
+    name = service.attributes["name"]
+    options = (word for child in service.children for word in ("--resource", *_list_resource_words(child)))
+    create = ("service", "create", name, *options)
+    nested = tuple(
+        (
+            "resource",
+            "add",
+            name,
+            *_list_resource_words(child),
+            "--parent",
+            f"{parent.type}:{parent.attributes['name']}",
+        )
+        for parent, child in _list_nested_resources(service.children)
+    )
+    if not nested:
+        return (create,)
+    return (*create[:3], "autostart=0", *create[3:]), *nested, ("service", "set", name, "autostart=")
+
+
+def _list_nested_resources(parents: Iterable[ConfElement]) -> Iterator[tuple[ConfElement, ConfElement]]:
+    for parent in parents:
+        children = [child for child in parent.children if child.type != "action"]
+        yield from ((parent, child) for child in children)
+        yield from _list_nested_resources(children)
+
+
+def _list_resource_words(resource: ConfElement) -> Iterator[str]:
+    yield resource.type
+    yield from (f"{name}={value}" for name, value in resource.attributes.items() if value)
+    for action in (child.attributes for child in resource.children if child.type == "action"):
+        yield f"monitor.{action['depth']}.interval={action['interval']}"
 
 
 def render_report(adoption: AdoptionPlan, argv: tuple[str, ...]) -> str:
@@ -134,8 +173,8 @@ def render_report(adoption: AdoptionPlan, argv: tuple[str, ...]) -> str:
         ),
         MigrationStep(
             where=StepScope.HERE,
-            text="add the service to <rm> in a copy of cluster.conf, increase config_version, and run",
-            commands=("standfast config apply COPY",),
+            text="create the service",
+            commands=tuple(shlex.join(("standfast", *command)) for command in adoption.commands),
         ),
     )
     lines = [f"Proposed service for {adoption.server} on {adoption.node}:", "", adoption.service]
@@ -148,6 +187,10 @@ def render_report(adoption: AdoptionPlan, argv: tuple[str, ...]) -> str:
         where = f"On {adoption.node}" if step.where is StepScope.HERE else "On every node"
         lines.append(_wrap_paragraph(f"  {number}. ", f"{where}, {step.text}{':' if step.commands else '.'}"))
         lines += [f"       {command}" for command in step.commands]
+    lines += [
+        "",
+        "To create the service now, with copies of its data instead of a shared disk, add --create.",
+    ]
     return "".join(f"{line}\n" for line in lines)
 
 

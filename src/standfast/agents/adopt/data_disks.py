@@ -66,13 +66,7 @@ def plan_storage(
     is_made: bool,
 ) -> StoragePlan:
     """Plan the storage of service `name`. `is_made` means that a disk with its label exists. Raises AdoptError."""
-    directories = select_outermost_paths(data)
-    for directory in directories:
-        if any(is_path_under(own, directory) for own in _SYSTEM_DIRECTORIES):
-            raise AdoptError(
-                f"the server stores data in {directory}, which the system needs; move the data to a dedicated "
-                "directory"
-            )
+    directories = _select_data_directories(data)
     table = tuple({mount.point: mount for mount in table}.values())  # the last hides the others
     copied, kept = _divide_data(directories, table, volume_of)
     names = (f"{name}-{number}" if number > 1 else name for number in range(1, 2 + len(kept) + len(copied)))
@@ -114,6 +108,32 @@ def plan_storage(
         steps=tuple(steps),
         notes=tuple(notes),
     )
+
+
+def plan_copies(data: Iterable[str], table: Sequence[Mount]) -> StoragePlan:
+    """Plan a `directory` resource for each directory that the nodes do not share already. Raises AdoptError."""
+    directories = _select_data_directories(data)
+    table = tuple({mount.point: mount for mount in table}.values())
+    kinds = {directory: _find_containing_mount(directory, table).kind for directory in directories}
+    local = [directory for directory, kind in kinds.items() if kind not in (*_NFS, *_CLUSTER_FILE_SYSTEMS)]
+    return StoragePlan(
+        elements=tuple(ConfElement("directory", {"path": directory}) for directory in local),
+        disks=(),
+        shared=directories,
+        steps=(),
+        notes=tuple(f"Every node must have {path} mounted." for path in directories if path not in local),
+    )
+
+
+def _select_data_directories(data: Iterable[str]) -> tuple[str, ...]:
+    directories = select_outermost_paths(data)
+    for directory in directories:
+        if any(is_path_under(own, directory) for own in _SYSTEM_DIRECTORIES):
+            raise AdoptError(
+                f"the server stores data in {directory}, which the system needs; move the data to a dedicated "
+                "directory"
+            )
+    return directories
 
 
 def _divide_data(

@@ -20,11 +20,13 @@ from standfast.agents.adopt.adoption import (
     MigrationStep,
     NodeRequirements,
     StepScope,
+    build_create_commands,
     render_element_xml,
 )
 from standfast.agents.adopt.data_disks import (
     StoragePlan,
     make_disk_label,
+    plan_copies,
     plan_storage,
     select_outermost_paths,
 )
@@ -75,6 +77,12 @@ _COVERED_BY_AGENTS = (  # variables of the distributions' units that the agents 
     r"|JAVA_OPTS=-Djava\.awt\.headless=true|LANG=C|SMBDOPTIONS="
     r"|SLAPD_(CONF|GROUP|OPTIONS|PIDFILE|SENTINEL_FILE|SERVICES|USER)=.*"
 )
+_WITHOUT_COPIES = {
+    "postgresql": "replicate it with --replicas",
+    **dict.fromkeys(
+        ("mariadb", "samba", "slapd"), "see the steps for a shared disk, by giving only --address"
+    ),
+}
 # the systemd agent's interval
 _FREQUENT_CHECK = ConfElement("action", {"name": "status", "depth": "0", "interval": "10s"})
 
@@ -118,6 +126,7 @@ class AdoptOptions(Struct, frozen=True, kw_only=True):
     data: tuple[str, ...] = ()
     as_unit: bool = False
     as_agent: bool = False
+    copies_data: bool = False  # with `directory` resources, instead of a shared disk
 
 
 def propose_service(options: AdoptOptions) -> AdoptionPlan:
@@ -157,9 +166,16 @@ def propose_service(options: AdoptOptions) -> AdoptionPlan:
     name = options.name or (
         kind.words[0] if kind and is_only else re.sub(r"[^\w-]+", "-", unit.rpartition(".")[0])[:40]
     )
-    placing = _plan_service_storage(name, (*survey.data, *options.data))
+    data = (*survey.data, *options.data)
+    if options.copies_data and kind is not None and (remedy := _WITHOUT_COPIES.get(kind.words[0])):
+        raise AdoptError(f"a copy of the files of {unit} would not be a usable database; {remedy}")
+    placing = (
+        plan_copies(_resolve_directories(data), list_mounts())
+        if options.copies_data
+        else _plan_service_storage(name, data)
+    )
     address, address_notes, address_steps = _choose_virtual_ip(options.address, server, survey)
-    needs = _collect_requirements(server, survey, placing, (*survey.data, *options.data), address)
+    needs = _collect_requirements(server, survey, placing, data, address)
     endpoints, endpoint_notes = propose_endpoint(name, address, server, survey)
     resources = (
         *placing.elements,
@@ -172,12 +188,14 @@ def propose_service(options: AdoptOptions) -> AdoptionPlan:
         ),
         *endpoints,
     )
+    service = ConfElement("service", {"name": name}, resources)
     return AdoptionPlan(
         format=FORMAT,
         server=unit,
         node=os.uname().nodename,
         name=name,
-        service=render_element_xml(ConfElement("service", {"name": name}, resources)),
+        service=render_element_xml(service),
+        commands=build_create_commands(service),
         notes=(
             *survey.notes,
             *address_notes,

@@ -10,6 +10,7 @@ from standfast.cluster.participant_events import AttributeSubmitted, ReadinessCh
 from standfast.cluster.services.readiness import (
     ReadinessReported,
     build_readiness_report,
+    index_obstacles,
 )
 from standfast.cluster.state import DrainRequest
 from standfast.cluster.tests.constrained_cluster import ConstrainedCluster
@@ -17,6 +18,7 @@ from standfast.cluster.tests.test_bans import change_ban
 from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute
 from standfast.wire.health import ProblemKind, Severity
 from standfast.wire.readiness import (
+    CERTIFICATE_PREFIX,
     FactKind,
     FindingKind,
     NodeFact,
@@ -198,3 +200,37 @@ def test_only_changes_enter_the_log_and_results_survive_a_daemon_restart():
     )
     cluster.tell("daemon 2 dies", "daemon 2 starts")
     assert cluster.state.member(2).readiness == (make_result(),)
+
+
+def test_data_that_stay_behind_are_one_problem_and_no_obstacle_to_a_failover():
+    cluster = ConstrainedCluster(WEB)
+    finding = ReadinessFinding(
+        readiness=Readiness.NOT_READY,
+        resource="redis:web",
+        cause="the data stay",
+        kind=FindingKind.LOCAL_DATA,
+    )
+    report(cluster, 1, READY)
+    for node in (2, 3):
+        report(cluster, node, ServiceResult(name="service:web", findings=(finding,)))
+    assert read_status(cluster).readiness[0].not_ready == ("node2", "node3")
+    assert list_problems(cluster) == [
+        (Severity.DANGER, "web would serve other data on node2, node3: the data stay")
+    ]
+    assert index_obstacles(cluster.world.machines[1].daemon.session.state) == {}
+
+
+def test_expiring_certificate_is_a_problem_whose_remedy_runs_where_it_was_renewed():
+    cluster = ConstrainedCluster(WEB)
+    for node, times in ((1, "0 100000"), (2, "900000 999000"), (3, "0 100000")):
+        fact = NodeFact(FactKind.FILE, f"{CERTIFICATE_PREFIX}/etc/a.pem", f"{times} /etc/a key")
+        report(cluster, node, ServiceResult(name="service:web", facts=(fact,)))
+    (problem,) = (one for one in read_status(cluster).problems if "certificate" in one.text)
+    assert (problem.severity, problem.text) == (
+        Severity.DANGER,
+        "web: the certificate /etc/a.pem on node1, node3 expires within 2 d",
+    )
+    assert (problem.remedy.command, problem.remedy.node) == (
+        ("standfast", "service", "copy-files", "web"),
+        "node2",
+    )
