@@ -51,7 +51,7 @@ def test_rules_name_declared_parameters_and_accept_their_defaults() -> None:
         ('<redis name="r" config_file=""/>', "redis has no config_file"),
         ('<podman name="p" image=""/>', "podman has no image"),
         ('<fs name="f" device="" mountpoint="/a"/>', "fs has no device"),
-        ('<cron name="c" command="/a"/>', "cron has no schedule"),
+        ('<cron name="c" command="/a" schedule="@daily" path="srv"/>', "an absolute path"),
         ('<nfsclient name="c" target="*"/>', "nfsclient has no path"),
         (GANESHA.format('target="*" options="rw,subtree_check"'), 'option "subtree_check"'),
         (GANESHA.format('target="*" fsid="0"'), 'option "fsid=0"'),
