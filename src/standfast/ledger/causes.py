@@ -11,7 +11,6 @@ from standfast.ledger.inferred_causes import infer_service_cause
 from standfast.ledger.line_fields import get_reason
 from standfast.ledger.service_state import STATES, UP
 from standfast.wire.ledger import (
-    CALL_RECEIVED,
     DAEMON_STARTED,
     PARTS_RUN,
     PARTS_STOP,
@@ -132,7 +131,7 @@ def _find_direct_cause(line: LedgerLine, lines: Sequence[LedgerLine], at: int) -
         return _find_quorum_loss(line, lines)
     if line.event == PARTS_STOP and line.detail == REQUESTED_RESTART:
         return find_last_index(
-            lines, at, lambda earlier: (earlier.event, earlier.subject) == (CALL_RECEIVED, line.subject)
+            lines, at, lambda earlier: (earlier.event, earlier.subject) == ("operator.asked", line.subject)
         )
     if line.event == PARTS_STOP:
         return _find_applied_activation(line, lines, at)

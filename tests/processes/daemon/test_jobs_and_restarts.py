@@ -34,7 +34,7 @@ def test_job_without_a_disk_runs_once_for_each_time_wherever_it_moves():
         for node in (cluster.other(first), first):
             await_next_run(list_runs)
             run(first, f"service move web {node.name} --yes")
-        eventually(lambda: f"on {cluster.other(first).name} and runs next" in run(first, "status --all"))
+        eventually(lambda: f"on {first.name} and runs next" in " ".join(run(first, "status --all").split()))
         first.kill()
         first.start()
         cluster.wait_online(first)
@@ -97,12 +97,7 @@ def test_resource_restarts_with_those_nested_in_it_and_no_other(stack):
         False,
     ]
     eventually(lambda: "parts.started" in [line.event for line in owner.history()])
-    print(
-        run(owner, "report --verbose"),
-        run(owner, "why web"),
-        run(owner, "report --summary"),
-        run(owner, "status --all"),
-    )
+    assert "root on" in run(owner, "report --summary").partition("Now")[0]
     assert owner.calls("front").count("start") == 1
 
     (owner.root / "service-app.fail-start").touch()

@@ -69,7 +69,13 @@ class JobStore:
 
     def save(self, state: JobState) -> bool:
         """Replace the state that was last loaded or saved. Return False if another process has changed it since."""
-        is_replaced = self._replace_record(state)
+        try:
+            is_replaced = self._replace_record(state)
+        except StoreUnavailableError:
+            if not state.is_open:  # a shared disk can still tell the next node that the run has ended
+                with suppress(OperationError):
+                    _write_file(self._file, state)
+            raise
         if is_replaced is None:
             _write_file(self._file, state)
         elif is_replaced:
