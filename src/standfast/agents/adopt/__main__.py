@@ -46,7 +46,8 @@ _LINE_CHARS_MAX = 1000
     Option("--agent", "Start the server through its resource agent even if SELinux is enforcing"),
     Option("--json", "Print JSON, which --check reads"),
     Option("--check <file>", "List what this node lacks to run the service; - is standard input"),
-    Option("--create", "Create the service, with a copy of its data on the other nodes"),
+    Option("--create", "Create the service now, without a shared disk"),
+    Option("--disposable", "With --create: let the service move without the data on this node's disk"),
     Option("--replicas <nodes>", "Replicate PostgreSQL to these nodes, separated by commas"),
     Option("--read-address <address>", "With --replicas: a virtual IP for read-only clients"),
     Option("--replication <degrade|strict|async>", "With --replicas: the replication policy"),
@@ -73,8 +74,9 @@ def main(args: Invocation) -> int:
         if args.values[key]:
             raise UsageError(f"--{key.replace('_', '-')} needs --replicas")
     creates = bool(args.create or args.requires or args.dry_run)
-    if (args.yes or args.force) and not creates:
-        raise UsageError(f"--{'yes' if args.yes else 'force'} needs --create or --replicas")
+    for key in () if creates else ("yes", "force", "disposable"):
+        if args.values[key]:
+            raise UsageError(f"--{key} needs --create")
     if creates and (args.json or args.check is not None):
         raise UsageError("--json and --check only inspect a server, so they cannot be combined with --create")
     if (args.server is None) == (args.check is None):
@@ -88,7 +90,9 @@ def main(args: Invocation) -> int:
         if args.check is not None:
             status, text = _check_node(_read_adoption_file(args.check), as_json=args.json)
         elif creates:
-            return _create_service(args, replace(_validate_options(args), copies_data=True))
+            return _create_service(
+                args, replace(_validate_options(args), uses_local_disks=True, is_disposable=args.disposable)
+            )
         else:
             wish = _validate_options(args)
             _require_root()

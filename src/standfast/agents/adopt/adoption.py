@@ -189,7 +189,7 @@ def render_report(adoption: AdoptionPlan, argv: tuple[str, ...]) -> str:
         lines += [f"       {command}" for command in step.commands]
     lines += [
         "",
-        "To create the service now, with copies of its data instead of a shared disk, add --create.",
+        "To create the service now, without a shared disk, add --create.",
     ]
     return "".join(f"{line}\n" for line in lines)
 

@@ -20,7 +20,7 @@ from standfast.agents.adopt.adoption import (
     build_create_commands,
     render_element_xml,
 )
-from standfast.agents.adopt.data_disks import plan_copies
+from standfast.agents.adopt.data_disks import plan_local_data
 from standfast.agents.adopt.looking import AdoptOptions
 from standfast.agents.adopt.running_server import NODE_LOCAL_DIRECTORIES, is_path_under
 from standfast.agents.programs import run_program
@@ -82,7 +82,7 @@ def propose_container_service(container: Container, options: AdoptOptions) -> Ad
     """Return the service. Its container gets another name, so that the present one is kept. Raises AdoptError."""
     if unit := (container.config.labels or {}).get("PODMAN_SYSTEMD_UNIT"):
         raise AdoptError(f"{unit} runs this container; adopt that unit, and name its volumes with --data")
-    if any(mount.kind == "volume" for mount in container.mounts):
+    if not options.is_disposable and any(mount.kind == "volume" for mount in container.mounts):
         raise AdoptError(
             f"{container.name} has a volume that Podman manages; run it with --volume /DIRECTORY:/PATH instead"
         )
@@ -93,7 +93,8 @@ def propose_container_service(container: Container, options: AdoptOptions) -> Ad
         for mount in container.mounts
         if mount.is_writable and Path(mount.source).is_dir() and not is_path_under(mount.source, *_NOT_DATA)
     ]
-    copies = plan_copies((*data, *map(os.path.realpath, options.data)), list_mounts())
+    data += map(os.path.realpath, options.data)
+    copies = plan_local_data(() if options.is_disposable else data, list_mounts())
     attributes = {
         "name": f"{name}-service",
         "image": container.image_name,

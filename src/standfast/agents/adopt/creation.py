@@ -23,7 +23,8 @@ def create_service(args: Invocation, adoption: AdoptionPlan, control_server: Cal
     """
     name, (create,) = adoption.name, adoption.commands
     node = _find_own_node(args, name)
-    settings = (f"requires={args.requires}",) if args.requires else ()
+    settings = [f"requires={args.requires}"] if args.requires else []
+    settings += ["local_data=disposable"] if args.disposable else []
     forced = ("--force",) if args.force else ()
     create = (*create[:3], *settings, *create[3:], *forced)
     for note in adoption.notes:

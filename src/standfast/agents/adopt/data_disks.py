@@ -110,7 +110,7 @@ def plan_storage(
     )
 
 
-def plan_copies(data: Iterable[str], table: Sequence[Mount]) -> StoragePlan:
+def plan_local_data(data: Iterable[str], table: Sequence[Mount]) -> StoragePlan:
     """Plan a `directory` resource for each directory that the nodes do not share already. Raises AdoptError."""
     directories = _select_data_directories(data)
     table = tuple({mount.point: mount for mount in table}.values())

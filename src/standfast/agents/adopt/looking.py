@@ -26,7 +26,7 @@ from standfast.agents.adopt.adoption import (
 from standfast.agents.adopt.data_disks import (
     StoragePlan,
     make_disk_label,
-    plan_copies,
+    plan_local_data,
     plan_storage,
     select_outermost_paths,
 )
@@ -126,7 +126,8 @@ class AdoptOptions(Struct, frozen=True, kw_only=True):
     data: tuple[str, ...] = ()
     as_unit: bool = False
     as_agent: bool = False
-    copies_data: bool = False  # with `directory` resources, instead of a shared disk
+    uses_local_disks: bool = False  # instead of a shared disk
+    is_disposable: bool = False  # the data on those disks
 
 
 def propose_service(options: AdoptOptions) -> AdoptionPlan:
@@ -167,11 +168,16 @@ def propose_service(options: AdoptOptions) -> AdoptionPlan:
         kind.words[0] if kind and is_only else re.sub(r"[^\w-]+", "-", unit.rpartition(".")[0])[:40]
     )
     data = (*survey.data, *options.data)
-    if options.copies_data and kind is not None and (remedy := _WITHOUT_COPIES.get(kind.words[0])):
-        raise AdoptError(f"a copy of the files of {unit} would not be a usable database; {remedy}")
+    if (
+        options.uses_local_disks
+        and not options.is_disposable
+        and kind
+        and (remedy := _WITHOUT_COPIES.get(kind.words[0]))
+    ):
+        raise AdoptError(f"{unit} is a database, whose files cannot be copied while it runs; {remedy}")
     placing = (
-        plan_copies(_resolve_directories(data), list_mounts())
-        if options.copies_data
+        plan_local_data(() if options.is_disposable else _resolve_directories(data), list_mounts())
+        if options.uses_local_disks
         else _plan_service_storage(name, data)
     )
     address, address_notes, address_steps = _choose_virtual_ip(options.address, server, survey)

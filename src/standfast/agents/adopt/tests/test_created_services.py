@@ -6,7 +6,7 @@ import pytest
 
 from standfast.agents.adopt.adoption import AdoptError, ConfElement, build_create_commands
 from standfast.agents.adopt.containers import Container, ContainerConfig, ContainerState, split_create_command
-from standfast.agents.adopt.data_disks import plan_copies
+from standfast.agents.adopt.data_disks import plan_local_data
 from standfast.linux.mount_table import Mount
 
 
@@ -49,10 +49,10 @@ def test_only_local_directories_are_copied():
         Mount(id=point, device=point, root="/", point=point, kind=kind, source="", options=frozenset())
         for point, kind in (("/", "ext4"), ("/srv/media", "nfs4"))
     ]
-    plan = plan_copies(["/var/lib/shop", "/var/lib/shop/uploads", "/srv/media/shop"], table)
+    plan = plan_local_data(["/var/lib/shop", "/var/lib/shop/uploads", "/srv/media/shop"], table)
     assert plan.elements == (ConfElement("directory", {"path": "/var/lib/shop"}),)
     with pytest.raises(AdoptError, match="which the system needs"):
-        plan_copies(["/var"], table)
+        plan_local_data(["/var"], table)
 
 
 def test_service_with_nested_resources_starts_only_when_it_is_complete():
