@@ -145,7 +145,7 @@ CRON = AgentDeclaration(
         _COMMAND,
         Parameter(
             "path",
-            "Not needed; a directory for a copy of the job's state, which release 0.4.0 reads",
+            "Not needed; a directory for a copy of the job's state, which the previous release reads",
             inherit="mountpoint",
         ),
         Parameter("user", "User to run as (default: root)"),
