@@ -187,7 +187,7 @@ def _build_row(
             for path, holders in files.items()
             if len(holders) > 1
         ),
-        certificates=tuple(certificates),
+        certificates=tuple(replace(found, is_shared=found.path not in files) for found in certificates),
     )
 
 

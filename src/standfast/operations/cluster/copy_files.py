@@ -91,7 +91,9 @@ class CopyFiles(Struct, frozen=True, kw_only=True):
     ) -> tuple[SiteFile, ...]:
         # A node that is offline has no differences, so the files of the certificates are always compared.
         accepted = {file.path for file in row.differences if file.is_accepted}
-        keys = {copy.path: copy.key for copy in row.certificates if copy.node == source}
+        keys = {
+            copy.path: copy.key for copy in row.certificates if copy.node == source and not copy.is_shared
+        }
         wanted = self.paths or sorted({*(file.path for file in row.differences), *keys} - accepted)
         paths = (*wanted, *filter(None, map(keys.get, wanted)))
         exported = context.access.run_step(

@@ -49,6 +49,7 @@ class Certificate(Struct, frozen=True, kw_only=True):
     key: str
     notice_s: int  # from then on, its expiry is a problem
     expiry_s: int
+    is_shared: bool = False  # it is on the service's disk
 
 
 class ServiceReadiness(Struct, frozen=True, kw_only=True):
