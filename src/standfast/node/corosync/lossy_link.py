@@ -9,6 +9,7 @@ The rule is in fencing/link_loss.py.
 import errno
 import socket
 import struct
+import time
 from collections import deque
 from collections.abc import Callable, Collection, Generator, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -39,12 +40,14 @@ from standfast.node.corosync.corosync_process import get_key_path, resolve_addre
 from standfast.node.corosync.node_list_sharing import query_node_lists
 
 INTERVAL_S = 0.01  # between two probes of one peer
-ANSWER_INTERVALS = 25  # the time for an answer; the kernel repeats a handshake only after 1 s
+ANSWER_S = 0.25  # the least time for an answer
 RETRY_S = 2.0
 OPINION_S_MAX = 3.0  # for a third node to probe a peer
 PROBES_S_MAX = 10.0  # for any function of this module that returns a result
 REMEDY = "check its cable, switch port and network load; see: ip -s link"
 _RESET_ON_CLOSE = struct.pack("ii", 1, 0)
+_BURST_MAX = 10  # probes of one peer at a time
+_RETRANSMISSIONS = struct.Struct("100xI")  # tcpi_total_retrans in struct tcp_info
 _IN_PROGRESS = (errno.EINPROGRESS, errno.EALREADY)
 _RESULTS = {0: ProbeResult.ACCEPTED, errno.ECONNREFUSED: ProbeResult.REFUSED}
 
@@ -111,17 +114,23 @@ def wait_until_link_works(
 
 def probe_endpoints(endpoints: Mapping[NodeId, Endpoint]) -> Generator[dict[NodeId, ProbeResult]]:
     """Connect to all endpoints PROBES_MAX times, and yield the results of each round in order. Raises OSError."""
-    pending: deque[dict[NodeId, _Handshake]] = deque()
+    pending: deque[tuple[float, dict[NodeId, _Handshake]]] = deque()
+    began_s, sent = time.monotonic(), 0
     with ExitStack() as opened:
-        for number in range(PROBES_MAX + ANSWER_INTERVALS):
-            if number < PROBES_MAX:
-                pending.append({peer: _Handshake(endpoint, opened) for peer, endpoint in endpoints.items()})
+        while pending or sent < PROBES_MAX:
+            # The clock sets the pace, because a busy machine oversleeps, and the other nodes' leases run out meanwhile.
+            due = min(PROBES_MAX, sent + _BURST_MAX, 1 + int((time.monotonic() - began_s) / INTERVAL_S))
+            while sent < due:
+                handshakes = {peer: _Handshake(endpoint, opened) for peer, endpoint in endpoints.items()}
+                pending.append((time.monotonic() + ANSWER_S, handshakes))
+                sent += 1
             pause(INTERVAL_S)
-            for handshakes in pending:
+            now_s = time.monotonic()
+            for _, handshakes in pending:
                 for handshake in handshakes.values():
                     handshake.poll()
-            if number >= ANSWER_INTERVALS:
-                yield {peer: handshake.finish() for peer, handshake in pending.popleft().items()}
+            while pending and pending[0][0] <= now_s:
+                yield {peer: handshake.finish() for peer, handshake in pending.popleft()[1].items()}
 
 
 class _Handshake:
@@ -143,7 +152,10 @@ class _Handshake:
     def poll(self) -> None:
         """Begin the attempt, or collect its result: a repeated connect(2) does that."""
         if self._result is None and (error := self._socket.connect_ex(self._endpoint)) not in _IN_PROGRESS:
-            self._result = _RESULTS.get(error, ProbeResult.LOST)
+            # The kernel repeats a lost packet after 1 s, which a stalled thread must not take for an answer.
+            info = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _RETRANSMISSIONS.size)
+            (repeats,) = _RETRANSMISSIONS.unpack(info)
+            self._result = ProbeResult.LOST if repeats else _RESULTS.get(error, ProbeResult.LOST)
             self._socket.close()
 
     def finish(self) -> ProbeResult:
