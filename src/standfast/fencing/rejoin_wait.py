@@ -4,10 +4,21 @@ Either node can run alone, and the local link may be the one that failed. When t
 is reachable immediately, but corosync needs time to find the peer.
 """
 
+from standfast.fencing.two_node_race import RECORD_MS
+
 # Time that corosync may need to find the peer, in token timeouts; a link is up only after several pings.
 TOKENS = 1.5
 LISTEN_S_MIN = 3.0
 SLACK_S = 3.0  # a response this much slower than usual may have waited for the link to recover
+LATE_S = 2.0  # by which the head start exceeds a device's time to cut the power
+
+
+def is_late(since_loss_s: float, fastest_s: float) -> bool:
+    """Return True if a method has answered so long after the loss that the head start no longer separates the nodes.
+
+    `fastest_s` is its shortest response time, which the peer needs too. Neither node fences in the first second.
+    """
+    return since_loss_s > max(fastest_s, RECORD_MS / 1000) + LATE_S
 
 
 def compute_pre_fence_wait_s(token_ms: int) -> float:

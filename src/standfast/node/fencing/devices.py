@@ -101,6 +101,7 @@ class FenceDeviceController:
         self._gate = gate
         self._loop = asyncio.get_running_loop()
         self._longest: dict[tuple[str, str], int] = {}  # longest successful run, by device and action
+        self._shortest: dict[tuple[str, str], int] = {}  # and the shortest
         self._statuses: dict[FenceStep, tuple[float, DeviceResponse]] = {}  # with the time of each answer
 
     async def fence(
@@ -265,6 +266,10 @@ class FenceDeviceController:
         """Return the duration of the device's slowest successful run of this action, or 0 if there was none."""
         return self._longest.get((device, action), 0) / 1000
 
+    def get_shortest_run_s(self, device: str, action: str) -> float:
+        """Return the duration of the device's fastest successful run of this action, or 0 if there was none."""
+        return self._shortest.get((device, action), 0) / 1000
+
     async def unfence(
         self,
         node: ClusterNode,
@@ -366,6 +371,7 @@ class FenceDeviceController:
         if outcome.exit_code == 0:
             key = (device.device, action)
             self._longest[key] = max(ms, self._longest.get(key, 0))
+            self._shortest[key] = min(ms, self._shortest.get(key, ms))
         answer = _interpret_outcome(task, outcome, secrets, limit_ms, ms)
         if action == STATUS and answer.exit_code in {IS_ON, IS_OFF}:
             self._statuses[device] = self._loop.time(), answer

@@ -14,7 +14,7 @@ from standfast.conf.fencing.race import compute_delay_ms
 from standfast.conf.model import Cluster
 from standfast.fencing.method import DeviceTask
 from standfast.fencing.method_execution import IS_OFF, IS_ON, STATUS, DeviceResponse
-from standfast.fencing.rejoin_wait import SLACK_S, compute_pre_fence_wait_s, estimate_reachable_since
+from standfast.fencing.rejoin_wait import SLACK_S, compute_pre_fence_wait_s, estimate_reachable_since, is_late
 from standfast.fencing.two_node_race import RECORD_MS, RaceDecision, Turn
 from standfast.ids import NodeId
 from standfast.node.agreed_timers import get_effective_config
@@ -59,6 +59,7 @@ class PeerRejoinWait:
         """
         tasks = [task for task in cuts if agent_name(task.device.agent) not in MANUAL]
         opened_at, is_off = 0.0, True
+        fastest_s = sum(self._devices.get_shortest_run_s(task.device.device, STATUS) for task in tasks)
         is_retry, self._has_tried = self._has_tried, True
         for task in tasks:
             device, asked_at = task.device.device, self._loop.time()
@@ -75,7 +76,8 @@ class PeerRejoinWait:
         if is_off:  # it can neither rejoin nor fence
             return None
         turn = self._turn if any(task.reports_power for task in tasks) else None
-        needs_turn = turn is not None and (turn.is_required or is_retry or opened_at > 0)
+        is_behind = is_retry or opened_at > 0 or is_late(self._loop.time() - self._lost_at, fastest_s)
+        needs_turn = turn is not None and (turn.is_required or is_behind)
         rejoined_at = opened_at + compute_pre_fence_wait_s(self._token_ms)
         until = max(rejoined_at, self._lost_at + RECORD_MS / 1000, self._loop.time())
         if not (needs_turn and self._was_heard):
