@@ -8,6 +8,8 @@ from tests.processes.daemon.rig import rig
 from tests.processes.daemon.test_service_commands import FAIL_ON_REQUEST, run
 from tests.support.waiting import eventually
 
+from standfast.this_machine.node_settings import NAME_VARIABLE
+
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 
@@ -29,7 +31,7 @@ def await_next_run(list_runs):
 def test_job_without_a_disk_runs_once_for_each_time_wherever_it_moves():
     with rig() as cluster:
         service, list_runs = make_job(cluster)
-        cluster.start(cluster.conf(service, join_s=120))
+        cluster.start(cluster.conf(service, join_s=120, daemon='post_fail_delay="120"'))
         first = cluster.owner("web")
         for node in (cluster.other(first), first):
             await_next_run(list_runs)
@@ -97,9 +99,20 @@ def test_resource_restarts_with_those_nested_in_it_and_no_other(stack):
         False,
     ]
     eventually(lambda: "parts.started" in [line.event for line in owner.history()])
-    assert "root on" in run(owner, "report --summary").partition("Now")[0]
+    assert "root asked to restart app" in run(owner, "report --summary").partition("Planned")[2]
     assert owner.calls("front").count("start") == 1
 
     (owner.root / "service-app.fail-start").touch()
     assert "script:app on" in run(other, "resource restart web app", 1)
     eventually(lambda: other.runs("app"), what="the failover")
+
+
+def test_copy_of_files_names_a_missing_file_or_node():
+    with rig("vapp1") as cluster:
+        cluster.start(cluster.conf(cluster.service("web")))
+        node = cluster.owner("web")
+        (node.root / "etc/default").mkdir(exist_ok=True)
+        (node.root / "etc/default/standfast").write_text(f"{NAME_VARIABLE}=vapp1\n")  # so it needs no login
+        assert "is not a node" in run(node, "service copy-files web --from nowhere", 1)
+        assert "/etc/none is not a regular file on vapp1" in run(node, "service copy-files web /etc/none", 1)
+        assert "have the files of vapp1" in run(node, "service copy-files web /etc/cluster/cluster.conf")
