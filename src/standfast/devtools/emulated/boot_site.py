@@ -82,22 +82,30 @@ def build_rack_hardware(machines: int) -> tuple[Hardware, ...]:
 
 @contextmanager
 def create_netboot_lab(
-    narrator: Narrator, directory: Path, machines: Sequence[Hardware], debian: int | None = None
+    narrator: Narrator,
+    directory: Path,
+    machines: Sequence[Hardware],
+    debian: int | None = None,
+    *,
+    containers: bool = False,
 ) -> Iterator[BootSite]:
     """Create a lab in `directory` with all machines off, and remove it on exit. Raises StandfastError.
 
-    `debian` is the release of its images, by default the host's.
+    `debian` is the release of its images, by default the host's. `containers` replaces QEMU.
     """
     if os.geteuid() != 0:
         raise StandfastError("building the boot image requires root", code="demo-failed")
     cache = get_cache_directory(os.environ)
     shared = image_builder.prepare_build_caches(narrator, cache, debian)
     _cache_boot_loaders(cache / _LOADERS)
-    kvm = has_kvm(cache, narrator.progress)
-    narrator.progress(
-        "using KVM acceleration" if kvm else "KVM is not available; using slow software emulation"
-    )
-    with EmulatedLab.up(directory, machines, kvm=kvm, shared=shared, progress=narrator.progress) as hall:
+    kvm = not containers and has_kvm(cache, narrator.progress)
+    if not containers:
+        narrator.progress(
+            "using KVM acceleration" if kvm else "KVM is not available; using slow software emulation"
+        )
+    with EmulatedLab.up(
+        directory, machines, kvm=kvm, containers=containers, shared=shared, progress=narrator.progress
+    ) as hall:
         yield BootSite(narrator, hall, cache, debian)
 
 

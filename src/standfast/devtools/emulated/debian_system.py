@@ -128,7 +128,7 @@ def update_standfast_tree(cache: Path) -> Iterator[Path]:
         for name, text in FILES.items():
             (new / name).parent.mkdir(parents=True, exist_ok=True)
             (new / name).write_text(text)
-        wanted = list_files(new)
+        wanted = {path for path in list_files(new) if path.suffix != ".pyc"}
         for path in list_files(tree) - wanted:
             if path.suffix != ".pyc":
                 (tree / path).unlink()

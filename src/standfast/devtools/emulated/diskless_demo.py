@@ -31,7 +31,8 @@ def start_example_cluster(site: boot_site.BootSite, *names: str) -> None:
     """Boot these machines as a cluster with IPMI fencing, and wait for its web server. Raises StandfastError."""
     site.narrator.print_heading("Configure the cluster and register its machines")
     site.create_cluster_conf()
-    site.raise_token_timeout()
+    if not site.lab.rack.containers:
+        site.raise_token_timeout()
     for name in names:
         site.add_node(name)
     _add_service(site)

@@ -18,7 +18,7 @@ from standfast.boot.site.paths import boot_paths_under
 from standfast.boot.site.settings import BootNode
 from standfast.decoding import from_json
 from standfast.devtools.demos.demo_output import Narrator
-from standfast.devtools.emulated import boot_site, diskless_demo, monitor, qemu
+from standfast.devtools.emulated import boot_site, diskless_demo, qemu
 from standfast.devtools.emulated.boot_site import BootSite
 from standfast.devtools.emulated.emulated_lab import EmulatedLab
 from standfast.devtools.emulated.hardware import Hardware
@@ -91,7 +91,13 @@ class DisklessLab:
     @classmethod
     @contextmanager
     def create(
-        cls, narrator: Narrator, directory: Path, nodes: int, debian: int | None = None
+        cls,
+        narrator: Narrator,
+        directory: Path,
+        nodes: int,
+        debian: int | None = None,
+        *,
+        containers: bool = False,
     ) -> Iterator[Self]:
         """Start a lab with an image and the example cluster, or without a cluster if `nodes` is 0.
 
@@ -99,7 +105,9 @@ class DisklessLab:
         """
         rack = boot_site.build_rack_hardware(max(nodes, MACHINES_MIN))
         hardware = [structs.replace(machine, logs_bios=True) for machine in rack]
-        with boot_site.create_netboot_lab(narrator, directory, hardware, debian) as site:
+        with boot_site.create_netboot_lab(
+            narrator, directory, hardware, debian, containers=containers
+        ) as site:
             (directory / _SETTINGS).write_bytes(json.encode(_Settings(debian)))
             site.run_quietly("sh", "-ec", _CREATE_CLIENT)
             diskless_demo.set_up_boot_server(site)
@@ -127,8 +135,7 @@ class DisklessLab:
             return PowerState.OFF if is_off else PowerState.ON
         if not self._machines.is_on(self.get_node(name, CORE).name):
             return PowerState.OFF
-        is_frozen = monitor.is_paused(self._machines.rack.get_qmp_socket(name))
-        return PowerState.FROZEN if is_frozen else PowerState.ON
+        return PowerState.FROZEN if self._machines.is_frozen(name) else PowerState.ON
 
     def switch_off(self, name: str) -> None:
         """Cut the power of a node or the boot server, unless it is off."""

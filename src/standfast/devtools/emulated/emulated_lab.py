@@ -14,7 +14,7 @@ from msgspec import json
 from standfast.agents.fence.fence_agent import FenceError
 from standfast.agents.fence.fence_power import Power
 from standfast.agents.fence_lab import LabPower
-from standfast.devtools.emulated import monitor, qemu, serial_shell
+from standfast.devtools.emulated import container, monitor, qemu, serial_shell
 from standfast.devtools.emulated.hardware import Hardware, Rack, read_rack
 from standfast.errors import StandfastError
 from standfast.lab import channel, isolation, starting
@@ -57,17 +57,21 @@ class EmulatedLab:
         machines: Sequence[Hardware],
         *,
         kvm: bool = False,
+        containers: bool = False,
         shared: Sequence[Path] = (),
         progress: Callable[[str], None] = lambda _text: None,
     ) -> Self:
         """Create a lab in `directory` with all machines off. Raises StandfastError.
 
-        `kvm` is the result of `has_kvm`. `shared` lists the host directories that `core` can write to.
+        `kvm` is the result of `has_kvm`. With `containers`, the machines are those of container.py.
+        `shared` lists the host directories that `core` can write to.
         """
-        if reason := find_missing_prerequisite():
+        if reason := isolation.find_namespace_problem() if containers else find_missing_prerequisite():
             raise StandfastError(reason, code="lab-not-started")
         directory = directory.absolute()
-        rack = Rack(directory=str(directory / "rack"), machines=tuple(machines), kvm=kvm)
+        rack = Rack(
+            directory=str(directory / "rack"), machines=tuple(machines), kvm=kvm, containers=containers
+        )
         for machine in machines:
             channel.check_socket_path(rack.get_shell_socket(machine.name))
         layout = LabLayout(
@@ -121,11 +125,29 @@ class EmulatedLab:
 
     def freeze(self, name: str) -> None:
         """Pause a machine's processor, clock and watchdog. Raises StandfastError."""
-        monitor.send_qmp_command(self.rack.get_qmp_socket(name), "stop")
+        self._set_frozen(name, is_frozen=True)
 
     def thaw(self, name: str) -> None:
         """Resume a frozen machine. Raises StandfastError."""
-        monitor.send_qmp_command(self.rack.get_qmp_socket(name), "cont")
+        self._set_frozen(name, is_frozen=False)
+
+    def is_frozen(self, name: str) -> bool:
+        """Whether a machine that has power is paused. Raises StandfastError."""
+        if not self.rack.containers:
+            return monitor.is_paused(self.rack.get_qmp_socket(name))
+        file = container.get_control_group(self.rack, name) / "cgroup.freeze"
+        return self.core.run(("cat", str(file))).stdout == "1\n"
+
+    def _set_frozen(self, name: str, *, is_frozen: bool) -> None:
+        if not self.rack.containers:
+            monitor.send_qmp_command(self.rack.get_qmp_socket(name), "stop" if is_frozen else "cont")
+            return
+        (machine,) = (machine for machine in self.rack.machines if machine.name == name)
+        # The host's kernel would still answer ARP and ping for the container.
+        container_port = ("ip", "-netns", qemu.get_tap_name(machine), "link", "set", container.PORT)
+        self.core.run((*container_port, "nomaster") if is_frozen else (*container_port, "master", "br0"))
+        file = container.get_control_group(self.rack, name) / "cgroup.freeze"
+        self.core.run(("tee", str(file)), text=str(int(is_frozen)), check=True)
 
     def suspend_qemu(self, name: str) -> None:
         """Suspend a machine's QEMU process, including its monitor."""

@@ -98,6 +98,7 @@ class Rack(Struct, frozen=True, kw_only=True):
     directory: str
     machines: tuple[Hardware, ...]
     kvm: bool
+    containers: bool = False  # the machines are containers (container.py) instead of QEMU guests
 
     @property
     def power_socket(self) -> Path:
@@ -145,6 +146,7 @@ def build_example_hardware(number: int) -> Hardware:
             serial=f"SF-{number:04}",
             board_serial=f"SFB-{number:04}",
             chassis_serial=f"SFC-{number:04}",
+            oem_strings=(f"standfast:the-lab-secret-of-{name}",),
         ),
         board=Bmc(address=f"10.1.4.{110 + number}"),
     )

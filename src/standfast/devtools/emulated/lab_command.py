@@ -67,6 +67,11 @@ def _build_parser() -> argparse.ArgumentParser:
         choices=image_builder.DEBIAN_RELEASES,
         help="the Debian release of the image (default: this machine's)",
     )
+    up.add_argument(
+        "--containers",
+        action="store_true",
+        help="run the nodes as containers, which boot in seconds but have no firmware or kernel of their own",
+    )
     add("status", "show the machines and any cut links").add_argument("--json", action="store_true")
     add("shell", "open a root shell on a machine", "machine")
     add("exec", "run a command on a machine", "machine").add_argument("arguments", nargs=argparse.REMAINDER)
@@ -134,7 +139,9 @@ def _start_lab(options: argparse.Namespace, directory: Path) -> int:
         directory.parent.mkdir(parents=True, exist_ok=True)
     began_s, nodes = time.monotonic(), 0 if options.no_cluster else options.nodes or 2
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    with DisklessLab.create(Narrator(), directory, nodes, options.debian) as lab:
+    with DisklessLab.create(
+        Narrator(), directory, nodes, options.debian, containers=options.containers
+    ) as lab:
         print(f"\n{render_status(lab.read_status())}")
         lab.site.lab.release()
     hints = [f"shell {CORE}"]

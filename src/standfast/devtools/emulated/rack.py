@@ -13,7 +13,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from standfast.devtools.emulated import bmc, disk_server, monitor, qemu
+from standfast.devtools.emulated import bmc, container, disk_server, monitor, qemu
 from standfast.devtools.emulated.hardware import POWER_PORT, Firmware, Hardware, Rack, read_rack
 from standfast.errors import StandfastError
 from standfast.lab import network, processes
@@ -49,7 +49,10 @@ class MachinePowerControl(Struct, eq=False):
         if self._machine.firmware is Firmware.UEFI and not settings.exists():
             shutil.copyfile(qemu.FIRMWARE_SETTINGS, settings)
         self._rack.get_qmp_socket(name).unlink(missing_ok=True)
-        command = qemu.build_command(self._rack, self._machine, str(settings))
+        if self._rack.containers:
+            command = container.build_command(self._rack, self._machine)
+        else:
+            command = qemu.build_command(self._rack, self._machine, str(settings))
         with self._rack.get_qemu_log_path(name).open("wb") as log:
             try:
                 # A separate session gets its own share of CPU time; see autogroup in sched(7).
@@ -63,7 +66,8 @@ class MachinePowerControl(Struct, eq=False):
         end = self._end = self._reaper.watch_exit(emulator.pid)
         end.add_done_callback(lambda done: setattr(emulator, "returncode", done.result()))
         (Path(self._rack.directory) / f"{name}.pid").write_text(str(emulator.pid))
-        await self._wait_until_ready(end)
+        if not self._rack.containers:
+            await self._wait_until_ready(end)
         if self._machine.system is not None:
             self._tasks.create_task(self._restart_after_reset())
 
@@ -77,6 +81,8 @@ class MachinePowerControl(Struct, eq=False):
         """Power off the machine and wait until QEMU has exited. Raises StandfastError."""
         if self._end is None or self._end.done():
             return
+        if self._rack.containers:
+            container.disconnect(self._machine)
         processes.signal_one(self._pid, signal.SIGKILL)
         try:
             async with asyncio.timeout(DEATH_S_MAX):
@@ -84,6 +90,9 @@ class MachinePowerControl(Struct, eq=False):
         except TimeoutError:
             text = f"{self._machine.name}: still running {DEATH_S_MAX:.0f} s after SIGKILL"
             raise StandfastError(text, code="lab-undead") from None
+        if self._rack.containers:
+            container.kill_processes(self._rack, self._machine.name)
+            container.disconnect(self._machine)  # it may have been creating its card
 
     async def _wait_until_ready(self, end: asyncio.Future[int]) -> None:
         """Wait until QEMU responds on its monitor socket."""
@@ -124,6 +133,12 @@ def create_network_bridge(rack: Rack) -> None:
     if settings.exists():
         (settings / "accept_ra").write_text("0")
         network.run_ip([f"addr add {layout.address6(build_client_layout())}/64 dev {card} nodad"])
+    if rack.containers:
+        network.run_ip([f"link set {card} up"])
+        container.mount_control_groups(rack)
+        for machine in rack.machines:
+            container.create_switch_port(machine, card)
+        return
     bridges = {
         qemu.get_tap_name(machine, index): bridge
         for machine in rack.machines
