@@ -94,6 +94,7 @@ def main() -> int:
     print(f"{'corosync alone':32}{alone_s:>8.1f} s")
     print(f"{'corosync with Standfast':32}{ours_s:>8.1f} s{ours_s - alone_s:>+8.1f} s")
     print(f"{'Standfast reports quorum':32}{daemons_s:>8.1f} s{daemons_s - alone_s:>+8.1f} s")
+    print(f"{'as a ratio to corosync alone':32}{daemons_s / alone_s:>8.2f}")
     return 0
 
 

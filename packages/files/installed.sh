@@ -28,5 +28,9 @@ elif [ -d /run/systemd/system ]; then
   for unit in @UNITS@; do
     systemctl try-restart "$unit" || true
   done
+  if [ -e /etc/cluster/boot.toml ]; then
+    systemctl try-restart standfast-boot.service 2>/dev/null || true
+    echo 'standfast: to bring this boot server up to date, run: standfast boot apply' >&2
+  fi
 fi
 @UNCOMPILE@

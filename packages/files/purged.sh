@@ -7,6 +7,11 @@ for name in cluster.conf alerts.toml; do
     mv --backup=numbered "$file" "$file.saved"
   fi
 done
+if [ -e /etc/cluster/boot.toml ]; then # the nodes' identities contain the cluster key
+  www=$(sed -n "s|^www *= *[\"']\(/[^\"']*\).*|\1|p" /etc/cluster/boot.toml)
+  rm -rf --one-file-system "${www:-/data/bootserv}/identity" || true
+  echo "standfast: the boot images and boot loaders are kept; see /etc/cluster/boot.toml for their directories." >&2
+fi
 rm -f /etc/cluster/authkey /etc/cluster/authkey.old /etc/cluster/cluster.conf.old
 rm -f /var/log/cluster/standfastd.log* /var/log/cluster/rollout.log* /var/log/cluster/qdiskd.log* \
   /var/log/cluster/corosync.out* /var/log/cluster/corosync.log*

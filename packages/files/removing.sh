@@ -6,6 +6,16 @@ fi
 if [ -d /run/systemd/system ]; then
   systemctl --quiet stop standfastd.service @UNITS@ || true
 fi
+# "standfast boot apply" writes a boot server's units and its NFS export again.
+for unit in /etc/systemd/system/standfast-boot.service /etc/systemd/system/standfast-boot-*.service; do
+  head -n 1 "$unit" 2>/dev/null | grep -q '^# Written by standfast boot' || continue
+  [ ! -d /run/systemd/system ] || systemctl --quiet stop "${unit##*/}" || true
+  rm -f "$unit" "/etc/systemd/system/multi-user.target.wants/${unit##*/}"
+done
+if [ -e /etc/exports.d/standfast-boot.exports ]; then
+  rm /etc/exports.d/standfast-boot.exports
+  exportfs -ra || true
+fi
 # With the generated file, corosync would join the cluster at the next boot, and vote without a daemon.
 conf=/etc/corosync/corosync.conf
 if head -n 1 "$conf" 2>/dev/null | grep -q '^# Written by Standfast '; then

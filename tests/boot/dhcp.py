@@ -1,6 +1,6 @@
 """A DHCP client for tests: asks once, as a machine's firmware would, and prints the answer as JSON.
 
-Run as a program on the client's side: dhcp.py MAC ARCHITECTURE [USER-CLASS], or dhcp.py MAC renew ADDRESS.
+Run as a program on the client's side: dhcp.py MAC ARCHITECTURE [USER-CLASS[:FEATURE,...]], or dhcp.py MAC renew ADDRESS.
 Source: RFC 2131, 2132, 3004, 4578.
 """
 
@@ -17,12 +17,14 @@ def ask(mac: str, architecture: int, user_class: str) -> dict[str, str]:
     """Return what the server offers, nothing where it does not answer."""
     card = bytes.fromhex(mac.replace(":", ""))
     vendor = f"{'HTTPClient' if architecture == 16 else 'PXEClient'}:Arch:{architecture:05}".encode()
+    user_class, _, features = user_class.partition(":")
     options = {
         53: bytes([DISCOVER]),
         55: bytes([1, 3, 6, 12, 15, 60, 66, 67]),
         60: vendor,
         93: struct.pack("!H", architecture),
         **({77: user_class.encode()} if user_class else {}),
+        **({175: b"".join(bytes([int(code), 1, 1]) for code in features.split(","))} if features else {}),
     }
     return _exchange(card, options)
 

@@ -18,7 +18,7 @@ from standfast.boot.image.first_stage import (
     read_firmware,
 )
 from standfast.boot.image.manifest import Manifest
-from standfast.boot.image.store import ImageStore, allocate_image_number, publish_image
+from standfast.boot.image.store import PRIVILEGED_MARK, ImageStore, allocate_image_number, publish_image
 from standfast.boot.settings_store import load_site
 from standfast.boot.site.paths import boot_paths_under
 from standfast.devtools.emulated.kernel_package import Kernel
@@ -82,6 +82,7 @@ def put_image(prefix: str, parts: Parts) -> Path:
         image.mkdir()
         shutil.copy(parts.root, image / base.ROOT)  # tests damage it
         shutil.copy(parts.kernel.image, image / "vmlinuz")
+        (image / PRIVILEGED_MARK).touch()
         first_stage = build_initramfs(parts.programs, modules, public_key, ())
         (image / "initrd.img").write_bytes(compress_initramfs(first_stage, Path(made)))
         manifest = Manifest(

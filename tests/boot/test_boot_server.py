@@ -47,8 +47,10 @@ def ask(core, mac, architecture, user_class=""):
         (7, "", "grub/shimx64.efi"),
         (9, "", "grub/shimx64.efi"),
         (16, "", ""),
-        (0, "iPXE", "http://10.1.4.1/boot.ipxe"),
-        (7, "iPXE", "http://10.1.4.1/boot.ipxe"),
+        (0, "iPXE:19,24", "http://10.1.4.1/boot.ipxe"),
+        (7, "iPXE:19,36", "http://10.1.4.1/boot.ipxe"),
+        (0, "iPXE:19,33", "pxelinux.0"),  # it cannot load Linux
+        (7, "iPXE:36", "grub/shimx64.efi"),  # it has no HTTP
         (6, "", ""),
     ],
 )
@@ -112,6 +114,31 @@ def test_only_images_and_sealed_files_are_served(core) -> None:
         assert done.stdout in {"400", "403", "404"}
 
 
+def test_identity_is_served_only_to_root_at_the_address_of_its_node(core) -> None:
+    def fetch(address: str, ports: str) -> str:
+        options = (
+            "-s",
+            "-o",
+            "/dev/null",
+            "-w",
+            "%{http_code}",
+            "--interface",
+            address,
+            "--local-port",
+            ports,
+        )
+        return core.from_client("curl", *options, "http://10.1.4.1/identity/vapp1").stdout
+
+    core.path("/srv/www/identity/vapp1").write_text("sealed")
+    core.from_client("ip", "address", "add", "10.1.4.201/24", "dev", "eth0")
+    try:
+        assert fetch("10.1.4.201", "600-700") == "200"
+        assert (fetch("10.1.4.201", "5000-5100"), fetch("10.1.4.99", "600-700")) == ("403", "403")
+    finally:
+        core.from_client("ip", "address", "delete", "10.1.4.201/24", "dev", "eth0")
+        core.path("/srv/www/identity/vapp1").unlink()
+
+
 def test_a_second_time_changes_nothing(core) -> None:
     assert core.must("apply") == "everything is up to date\n"
     again = core.boot("init", "--network", NETWORK)
@@ -143,6 +170,14 @@ def test_nodes_are_in_the_cluster_too(core) -> None:
     assert ask(core, "00:0c:29:10:52:d6", 0) == {}
     assert "two nodes without two_node" in said
     assert "two nodes without two_node" in core.boot("check").stdout
+
+
+def test_new_node_gets_no_address_that_cluster_conf_uses(core) -> None:
+    conf = core.path("/etc/cluster/cluster.conf")
+    before = conf.read_text()
+    conf.write_text(before.replace("<resources/>", '<resources><ip address="10.1.4.203/24"/></resources>'))
+    assert "vapp3 is 10.1.4.204" in core.must("node", "add", "vapp3", "--mac", "00:0c:29:10:52:d6")
+    core.must("node", "remove", "vapp3")
 
 
 def test_one_machine_is_shown(core) -> None:
@@ -210,7 +245,7 @@ def test_a_second_server_has_all_that_the_first_one_has(core) -> None:
         )
         assert core.run("sh", "-ec", admit).returncode == 0
         assert core.from_client(sys.executable, "-c", FOLLOW).returncode == 0
-        assert core.from_client("curl", "-sfI", "http://10.1.4.99/identity/vapp2").returncode == 0
+        assert core.from_client("test", "-s", "/srv/www/identity/vapp2").returncode == 0
         assert core.from_client("cat", "/etc/cluster/image.d/users.sh").stdout == "useradd shop"
         check_promotion(core)
     finally:

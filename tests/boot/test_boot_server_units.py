@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from packages.scripts import pieces
 from tests.boot.core import loaders
 from tests.corosync.booted import BootedMachine, two_machines
 from tests.support.waiting import eventually
@@ -55,3 +56,13 @@ def test_program_that_is_killed_runs_again(server: BootedMachine) -> None:
     before = server.unit(ADMISSION, "MainPID")
     server.must("kill", "-KILL", before)
     eventually(lambda: server.unit(ADMISSION, "MainPID") not in {"0", before}, what="it runs again")
+
+
+def test_removal_of_the_package_stops_all_programs_until_the_next_apply(
+    server: BootedMachine, tmp_path
+) -> None:
+    server.run("sh", "-c", pieces("0", tmp_path)["removing"])
+    assert states(server) == dict.fromkeys(UNITS, "inactive")
+    assert server.must("find", "/etc/systemd/system", "-name", "standfast-boot*") == ""
+    server.must(PROGRAM, "boot", "apply")
+    assert states(server) == dict.fromkeys(UNITS, "active")

@@ -28,6 +28,7 @@ from standfast.wire.health import (
 from standfast.wire.node_maintenance import list_nodes_in_maintenance
 
 _RECONNECT = "power {} on or fix its network; if it then does not rejoin, start it"
+_QUORUM_RISK_ADVICE = "add a node, or change the quorum settings; see: standfast config check"
 _QUORUM_RISK = "one more node failure would lose quorum and stop all services"
 
 
@@ -41,14 +42,15 @@ def find_node_problems(
     if not status.quorate:
         yield _describe_lost_quorum(status, absent)
     elif risk and (not absent or _lacks_device_vote(status)):
+        advice = _advise_on_quorum(status) if _lacks_device_vote(status) else _QUORUM_RISK_ADVICE
         yield Problem(
             severity=Severity.DANGER,
-            text=f"{risk}; {_advise_on_quorum(status)}",
+            text=f"{risk}; {advice}",
             place=Place("nodes"),
             key="quorum",
             kind=ProblemKind.QUORUM_AT_RISK.value,
             state=risk,
-            advice=_advise_on_quorum(status),
+            advice=advice,
         )
         risk = ""
     for node in status.nodes:

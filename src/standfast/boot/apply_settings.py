@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from standfast.boot import server_programs
 from standfast.boot.identity.admission import read_admission_tokens
-from standfast.boot.identity.identities import write_identities
-from standfast.boot.image.store import ImageStore, publish_used_images
+from standfast.boot.identity.identities import apply_overlays, write_identities
+from standfast.boot.image.store import ImageStore, can_all_use_privileged_ports, publish_used_images
 from standfast.boot.loader_programs import (
     find_needed_loaders,
     list_packages_to_download,
@@ -109,6 +109,7 @@ def generate_served_files(paths: BootPaths, site: Site) -> dict[str, bytes]:
         run_dir=paths.run_dir,
         additions=paths.additions,
         exports=f"{paths.prefix}{EXPORTS}",
+        requires_privileged_port=can_all_use_privileged_ports(ImageStore(paths=paths, site=site)),
         is_exported=Path(f"{paths.prefix}{EXPORTS}").exists(),
         user=_choose_existing_account(pwd.getpwnam, "www-data", "nobody"),
         group=_choose_existing_account(grp.getgrnam, "www-data", "nogroup"),
@@ -161,6 +162,8 @@ def _apply(paths: BootPaths, site: Site, say: Callable[[str], None]) -> None:
     for directory in directories:
         Path(directory).mkdir(mode=0o755, parents=True, exist_ok=True)
     publish_used_images(ImageStore(paths=paths, site=site), say)
+    if not site.mirror_of:  # it has copied the applied overlays
+        apply_overlays(paths, site)
     for name in write_identities(paths, site):
         say(f"{name} gets a new identity at its next boot")
     wanted = generate_served_files(paths, site) | obtain_boot_loaders(site, say)

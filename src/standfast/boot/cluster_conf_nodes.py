@@ -3,6 +3,7 @@
 Pure, except for reading and writing that file. Writers must hold the settings lock (settings_store.py).
 """
 
+import re
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -22,6 +23,7 @@ from standfast.conf.edit.node_edits import (
 )
 from standfast.conf.edit.versions import increment_config_version
 from standfast.conf.fencing.fence_agent_quirks import needs_unfencing
+from standfast.conf.host_names import list_link_names
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
 from standfast.conf.syntax.document import Document
@@ -83,8 +85,20 @@ def find_single_points_of_failure(text: str) -> tuple[str, ...]:
     return (
         ()
         if root is None
-        else tuple(render_finding(FILE, finding) for finding in check_quorum_after_node_failure(root.root))
+        else tuple(
+            f"{render_finding(FILE, finding)}; then run: standfast boot apply --full-stop"
+            for finding in check_quorum_after_node_failure(root.root)
+        )
     )
+
+
+def list_reserved_addresses(text: str, node: str) -> set[str]:
+    """Return the IPv4 addresses in a cluster.conf, such as virtual IPs and BMCs, except a node's own."""
+    cluster = load(FILE, text.encode()).cluster
+    own = (entry for entry in (cluster.nodes if cluster else ()) if entry.name.lower() == node.lower())
+    own_names = {name for entry in own for name in list_link_names(entry)}
+    settings = re.sub(r"(?s)<!--.*?-->", "", text)
+    return set(re.findall(r"(?<![\w.])[0-9]{1,3}(?:\.[0-9]{1,3}){3}(?![\w.])", settings)) - own_names
 
 
 def build_initial_cluster_conf(cluster: str) -> str:

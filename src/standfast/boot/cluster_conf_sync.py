@@ -20,14 +20,17 @@ from standfast.boot.cluster_conf_nodes import (
 )
 from standfast.boot.connections import forget_connections, record_connection
 from standfast.boot.identity.identities import write_identities
+from standfast.boot.kept_files_sync import FileReportReceiver
 from standfast.boot.node_hosts import update_node_hosts
 from standfast.boot.running_nodes import fetch_cluster_status, query_node
 from standfast.boot.saved_decisions import read_decisions, save_decisions
+from standfast.boot.saved_files import REPORT_BYTES_MAX
 from standfast.boot.settings_store import load_site, lock_directory
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site, make_settings_error
 from standfast.cluster.store.boot_decisions import BootDecisions, make_decisions_receipt
 from standfast.cluster.store.durable_store import Store
+from standfast.conf.corosync.reload import ReloadRequirement, list_corosync_changes
 from standfast.conf.load import load
 from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.decoding import UnreadableError, from_json
@@ -35,17 +38,18 @@ from standfast.errors import ConfError, StandfastError
 from standfast.linux.file_replacement import replace_file, sync_directory
 from standfast.node.files.cluster_conf import parse_config_version
 from standfast.wire.boot_receipt import make_receipt
+from standfast.wire.kept_files import NodeFileReport
 from standfast.wire.paths import VERSION_SUFFIX, paths_under
 
 AGAIN_S = 10.0  # between two attempts to connect to a node
 SCAN_S = 1.0  # between two scans for nodes that have finished booting
-LINE_BYTES_MAX = 2 * BYTES_MAX
+LINE_BYTES_MAX = 2 * BYTES_MAX + REPORT_BYTES_MAX
 DISCARDED_SUFFIX = ".never-in-force"  # suffix of a local edit that the active file replaced
 FULL_STOP_S_MAX = 3600.0
-_RECEIVE = "umask 077; f=/run/standfast/from-boot-server.conf; cat >$f"
+_RECEIVED_CONF = "/run/standfast/from-boot-server.conf"
+_RECEIVE = f"umask 077; f={_RECEIVED_CONF}; cat >$f"
 _UPDATE = f"{_RECEIVE} && ccs_tool update $f"
 _FULL_STOP = f"{_RECEIVE} && standfast config apply --full-stop --yes $f"
-_FULL_STOP_REMEDY = ": stop the cluster on every node"  # a node's remedy, which does not fit a boot server
 _START = ("standfast", "node", "start", "--no-wait")
 _NEWEST = f'cd {paths_under("").versions} && cat "$(ls [0-9]*{VERSION_SUFFIX} | sort -n | tail -n 1)"'
 
@@ -56,6 +60,7 @@ class NodeOffer(Struct, frozen=True):
     version: int
     text: str
     decisions: BootDecisions | None = None
+    kept: NodeFileReport | None = None
 
 
 class OfferReceiver:
@@ -149,7 +154,7 @@ def follow_active_config(paths: BootPaths, say: Callable[[str], None], ended: th
     Every member is followed: any of them may leave the cluster, and each needs its own receipt.
     """
     threads: dict[str, threading.Thread] = {}
-    receiver = OfferReceiver(paths, say)
+    receiver, file_receiver = OfferReceiver(paths, say), FileReportReceiver(paths)
     forget_connections(paths)
 
     def update_hosts(node: BootNode) -> None:
@@ -163,11 +168,13 @@ def follow_active_config(paths: BootPaths, say: Callable[[str], None], ended: th
 
         def accept(offer: NodeOffer) -> bytes:
             nonlocal confirmed
+            # First, because the node may be about to lose a fence race.
+            file_receipts = b"" if offer.kept is None else file_receiver.store_report(node.name, offer.kept)
             receipts = receiver.store_offer(offer)
             if receipts and offer.text != confirmed and not load_site(paths).mirror_of:
                 confirmed = offer.text  # it may name a new fence device; the receipt must not wait
                 threading.Thread(target=update_hosts, args=(node,), daemon=True).start()
-            return receipts
+            return file_receipts + receipts
 
         try:
             if node_ssh.is_quorate_member(paths, node):
@@ -175,6 +182,7 @@ def follow_active_config(paths: BootPaths, say: Callable[[str], None], ended: th
                     _stream_configs_from_member(paths, node, accept)
         except (StandfastError, OSError) as failure:
             say(f"cannot store the cluster.conf of {node.name}: {failure}")
+        file_receiver.forget_connection(node.name)
         ended.wait(AGAIN_S)
 
     while not ended.is_set():
@@ -192,11 +200,12 @@ def follow_active_config(paths: BootPaths, say: Callable[[str], None], ended: th
 def activate_cluster_conf(paths: BootPaths, member: BootNode, text: str, say: Callable[[str], None]) -> str:
     """Make a new cluster.conf active; returns why that failed, "" where it did not. Raises OSError."""
     said = node_ssh.run_on_node(paths, member, (_UPDATE,), text.encode(), limit_s=120.0)
+    messages = said.error.strip().replace(_RECEIVED_CONF, paths.cluster_conf)
     if said.exit_code != 0:
-        return said.error or said.output or f"exit status {said.exit_code}"
+        return messages or said.output or f"exit status {said.exit_code}"
     _record_last_active(paths, text)
-    if said.error.strip():
-        say(said.error.strip())  # warnings, such as a missing GFS2 journal
+    if messages:
+        say(messages)  # warnings, such as a missing GFS2 journal
     return ""
 
 
@@ -241,13 +250,24 @@ def activate_and_report(paths: BootPaths, member: BootNode, say: Callable[[str],
     """Activate the local cluster.conf in the cluster, report the result and return the exit status. Raises OSError."""
     text = read_configuration(paths)
     if reason := activate_cluster_conf(paths, member, text, say):
-        cause, needs_full_stop, _ = reason.partition(_FULL_STOP_REMEDY)
-        say(f"the running cluster rejected the new {paths.cluster_conf}:\n{cause.strip()}")
-        if "--full-stop" in reason or needs_full_stop:
+        changes = "\n".join(_list_full_stop_changes(read_last_active(paths), text))
+        say(f"the running cluster rejected the new {paths.cluster_conf}:\n{changes or reason.strip()}")
+        if changes:
             say("It needs a full stop, which interrupts all services; run: standfast boot apply --full-stop")
         return 1
     say(f"version {_get_config_version(text)} of cluster.conf is active")
     return 0
+
+
+def _list_full_stop_changes(active: str, text: str) -> list[str]:
+    """Describe the differences between two configurations that a running corosync cannot apply."""
+    old, new = (load("cluster.conf", conf.encode()).cluster for conf in (active, text))
+    changes = list_corosync_changes(old, new) if old and new else ()
+    return [
+        change.summary
+        for change in changes
+        if change.effect in {ReloadRequirement.STOP, ReloadRequirement.RESTART}
+    ]
 
 
 def activate_with_full_stop(

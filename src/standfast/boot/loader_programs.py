@@ -5,13 +5,16 @@ Source: apt-get(8), "download"; docs/workloads/diskless.md.
 """
 
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from standfast.boot.program_call import call
 from standfast.boot.served.loader_files import GRUB
+from standfast.boot.settings_store import lock_directory
+from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import Site
 from standfast.errors import StandfastError
+from standfast.linux.file_replacement import replace_file_durably
 from standfast.linux.files import read_file
 
 PACKAGES = ("pxelinux", "syslinux-common", "shim-signed", "grub-efi-amd64-signed")
@@ -30,12 +33,13 @@ _EFI = {
     # shim requests this path if the firmware received shim's file name as a DHCP option.
     "grubx64.efi": _GRUB_PROGRAM,
 }
+LOADER_NAMES = (*_BIOS, *_EFI)  # below the TFTP directory
 DOWNLOAD_S_MAX = 300.0
 
 
 def read_installed_loaders(site: Site) -> dict[str, bytes]:
     """Return the loaders that are in the TFTP directory, by their paths. Raises OSError."""
-    places = (f"{site.tftp}/{name}" for name in _BIOS | _EFI)
+    places = (f"{site.tftp}/{name}" for name in LOADER_NAMES)
     return {place: read_file(Path(place)) for place in places if Path(place).exists()}
 
 
@@ -76,13 +80,34 @@ def obtain_boot_loaders(site: Site, warn: Callable[[str], None] | None = None) -
         return placed | {place: read_file(root / source) for place, source in needed.items()}
 
 
-def _unpack_packages(directory: Path) -> Path:
+def refresh_boot_loaders(paths: BootPaths, site: Site, apt_conf: Path, say: Callable[[str], None]) -> None:
+    """Replace the loaders with Debian's current ones, because firmware revokes old ones. Raises OSError.
+
+    `apt_conf` selects the package lists of the image build. If the download fails, the loaders stay as they are.
+    """
+    with tempfile.TemporaryDirectory(prefix="standfast-") as directory:
+        try:
+            root = _unpack_packages(Path(directory), {"APT_CONFIG": str(apt_conf)})
+        except StandfastError as failure:
+            say(f"warning: the boot loaders were not refreshed: {failure}")
+            return
+        current = {Path(site.tftp, name): read_file(root / source) for name, source in (_BIOS | _EFI).items()}
+    with lock_directory(paths.state_dir):
+        for path, data in current.items():
+            if not path.exists() or read_file(path) != data:
+                path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+                replace_file_durably(path, data, mode=0o644)
+                say(f"refreshed the boot loader {path}")
+
+
+def _unpack_packages(directory: Path, environment: Mapping[str, str] | None = None) -> Path:
     """Return a directory with the contents of the packages."""
     directory.chmod(0o755)  # apt-get downloads as a user of its own
     _run(
         ("apt-get", "download", *PACKAGES),
         directory,
         "is the package index that apt is configured for reachable?",
+        environment,
     )
     for package in sorted(directory.glob("*.deb")):
         _run(
@@ -93,8 +118,10 @@ def _unpack_packages(directory: Path) -> Path:
     return directory / "root"
 
 
-def _run(words: tuple[str, ...], directory: Path, question: str) -> None:
-    ended = call(words, "apt dpkg", directory=directory, limit_s=DOWNLOAD_S_MAX)
+def _run(
+    words: tuple[str, ...], directory: Path, question: str, environment: Mapping[str, str] | None = None
+) -> None:
+    ended = call(words, "apt dpkg", directory=directory, limit_s=DOWNLOAD_S_MAX, environment=environment)
     if ended.exit_code != 0:
         text = (
             f"{' '.join(words)} failed: {ended.reason}; {question} You can also install the boot loaders "

@@ -11,9 +11,11 @@ from msgspec.structs import replace
 from standfast.boot.cluster_conf_nodes import get_cluster_key_path, read_configuration
 from standfast.boot.identity.ssh_keys import ensure_key_pair
 from standfast.boot.image.store import LAST_NUMBER
+from standfast.boot.loader_programs import LOADER_NAMES
 from standfast.boot.node_ssh import build_ssh_prefix
 from standfast.boot.program_call import call
 from standfast.boot.saved_decisions import adopt_primary_decisions
+from standfast.boot.served.loader_files import GRUB
 from standfast.boot.server_programs import STARTED
 from standfast.boot.settings_store import create_site, load_site, lock_directory
 from standfast.boot.site.paths import BootPaths
@@ -35,6 +37,7 @@ OWN = (
     "dnsmasq.conf",
     "apache.conf",
     "stages",
+    "kept",
     "sealed",
 )
 """Files in the state directory that are not copied between servers."""
@@ -64,6 +67,8 @@ def pull_from_primary(paths: BootPaths, first: str, interface: str, address: str
         )
     for directory in (f"{theirs.www}/img/", f"{theirs.tftp}/img/", f"{theirs.nfs}/"):
         _rsync_from_primary(paths, first, directory, ("--hard-links", "--exclude=/.new-*"))
+    loaders = (*(f"--include=/{name}" for name in (f"{GRUB}/", *LOADER_NAMES)), "--exclude=*")
+    _rsync_from_primary(paths, first, f"{theirs.tftp}/", loaders)
     site = replace(theirs, interface=interface, address=address, mirror_of=first)
     with lock_directory(str(Path(paths.settings).parent)):
         _refuse_if_promoted(paths)

@@ -1,10 +1,11 @@
-"""Updates /etc/hosts on running nodes, so that they find their peers and fence devices without the boot server."""
+"""Updates /etc/hosts and the known host keys on running nodes, so that they reach their peers and fence devices."""
 
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from standfast.boot.identity.contents import HOSTS, merge_hosts
+from standfast.boot.identity.contents import HOSTS, PEER_LOGIN_FILES, merge_hosts
 from standfast.boot.identity.identities import collect_node_files, read_shared_contents
+from standfast.boot.identity.sealing import pack_files
 from standfast.boot.node_ssh import ANSWER_S_MAX, ASKED_AT_ONCE, run_on_node
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site
@@ -12,24 +13,26 @@ from standfast.wire.paths import PREFIX_VARIABLE
 
 _FILE = f'"${PREFIX_VARIABLE}"/{HOSTS}'
 _REPLACE = f"cat >{_FILE}.$$ && chmod 644 {_FILE}.$$ && mv {_FILE}.$$ {_FILE}"
+_UNPACK = f'tar -xz --warning=no-timestamp -C "${PREFIX_VARIABLE}"/'
 
 
 def update_node_hosts(
     paths: BootPaths, site: Site, nodes: Sequence[BootNode], say: Callable[[str], None]
 ) -> None:
     """Give each reachable node the entries that it would get at its next boot. Raises StandfastError, OSError."""
-    shared = read_shared_contents(paths)
+    shared = read_shared_contents(paths, site)
 
     def update(node: BootNode) -> str:
         current = run_on_node(paths, node, (f"cat {_FILE}",), limit_s=ANSWER_S_MAX)
         if not current.is_reached:
             return ""
-        text = merge_hosts(
-            collect_node_files(paths, site, node, shared)[HOSTS].data.decode(errors="replace"), current.output
-        )
+        files = collect_node_files(paths, site, node, shared)
+        text = merge_hosts(files[HOSTS].data.decode(errors="replace"), current.output)
         if text.split() == current.output.split():
             return ""
-        result = run_on_node(paths, node, (_REPLACE,), text.encode())
+        login = pack_files({path: files[path] for path in PEER_LOGIN_FILES if path in files})
+        result = run_on_node(paths, node, (_UNPACK,), login)
+        result = result if result.exit_code else run_on_node(paths, node, (_REPLACE,), text.encode())
         if result.exit_code != 0:
             return f"cannot update /{HOSTS} on {node.name}, which gets it at its next boot: {result.error}"
         return f"updated /{HOSTS} on {node.name}"

@@ -70,5 +70,5 @@ def query_power(
     nodes = [node for node in cluster.nodes if node.name.lower() in wanted] if cluster else []
     if not nodes:
         return {}
-    answers = asyncio.run(query_node_power(nodes, limit_s, paths.prefix))
+    answers = asyncio.run(query_node_power(paths, nodes, limit_s))
     return {name.lower(): is_on for name, is_on in answers.items() if is_on is not None}

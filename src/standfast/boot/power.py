@@ -1,12 +1,21 @@
 """Controls node power from the boot server, using the fence devices in cluster.conf."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from enum import StrEnum
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
+from msgspec.structs import replace
+
+from standfast.boot.identity.overlay import read_applied_overlay
+from standfast.boot.saved_files import list_kept_files
+from standfast.boot.settings_store import load_site
+from standfast.boot.site.paths import BootPaths
 from standfast.conf.fencing.fence_agent_quirks import MANUAL
 from standfast.conf.fencing.fence_effects import OffProof, get_fence_effect
-from standfast.conf.model import ClusterNode, FenceMethod
+from standfast.conf.model import ClusterNode, FenceMethod, FenceStep
 from standfast.fencing.method import DeviceTask
 from standfast.node.fencing.devices import FenceDeviceController
 from standfast.node.fencing.standalone_devices import open_fence_devices
@@ -30,24 +39,64 @@ _BY_HAND = {
 
 
 async def switch_node_power(
-    nodes: Sequence[ClusterNode], power: PowerAction, prefix: str = ""
+    paths: BootPaths, nodes: Sequence[ClusterNode], power: PowerAction
 ) -> dict[str, str]:
     """Switch all nodes in parallel. Return each node's error message, or "" on success."""
-    async with open_fence_devices(prefix) as devices, asyncio.TaskGroup() as tasks:
-        begun = {node.name: tasks.create_task(_try_fence_methods(devices, node, power)) for node in nodes}
+    with _borrow_device_files(paths, nodes) as usable:
+        async with open_fence_devices(paths.prefix) as devices, asyncio.TaskGroup() as tasks:
+            begun = {
+                node.name: tasks.create_task(_try_fence_methods(devices, node, power)) for node in usable
+            }
     return {name: task.result() for name, task in begun.items()}
 
 
 async def query_node_power(
-    nodes: Sequence[ClusterNode], limit_s: float, prefix: str = ""
+    paths: BootPaths, nodes: Sequence[ClusterNode], limit_s: float
 ) -> dict[str, bool | None]:
     """Return whether each node is powered on, or None if no fence device has told within `limit_s`."""
     loop = asyncio.get_running_loop()
     expired: asyncio.Future[None] = loop.create_future()
     loop.call_later(limit_s, expired.set_result, None)
-    async with open_fence_devices(prefix) as devices, asyncio.TaskGroup() as tasks:
-        begun = {node.name: tasks.create_task(_query_power(devices, node, expired)) for node in nodes}
+    with _borrow_device_files(paths, nodes) as usable:
+        async with open_fence_devices(paths.prefix) as devices, asyncio.TaskGroup() as tasks:
+            begun = {node.name: tasks.create_task(_query_power(devices, node, expired)) for node in usable}
     return {name: task.result() for name, task in begun.items()}
+
+
+@contextmanager
+def _borrow_device_files(paths: BootPaths, nodes: Sequence[ClusterNode]) -> Iterator[list[ClusterNode]]:
+    """Yield the nodes with private copies of the files that their devices name and that only the nodes have."""
+    with TemporaryDirectory(prefix="standfast-") as directory:
+
+        def locate(value: str) -> str:
+            if not value.startswith("/") or (data := _read_node_file(paths, value[1:])) is None:
+                return value
+            copy = Path(directory, value.replace("/", "-"))
+            copy.touch(mode=0o600)
+            copy.write_bytes(data)
+            return str(copy)
+
+        def adapt(step: FenceStep) -> FenceStep:
+            return replace(step, arguments=tuple((key, locate(value)) for key, value in step.arguments))
+
+        yield [
+            replace(node, methods=tuple(replace(m, steps=tuple(map(adapt, m.steps))) for m in node.methods))
+            for node in nodes
+        ]
+
+
+def _read_node_file(paths: BootPaths, name: str) -> bytes | None:
+    """Return a file that some node boots with and this server lacks, or None. A node's programs never run here."""
+    if Path(paths.prefix or "/", name).exists():
+        return None
+    site = load_site(paths)
+    for node in site.nodes:
+        kept = {file.path: file for file in list_kept_files(paths, site, node.name)}
+        if (
+            file := read_applied_overlay(paths, site, node).get(name) or kept.get(name)
+        ) and not file.mode & 0o111:
+            return file.data
+    return None
 
 
 async def _query_power(

@@ -201,7 +201,7 @@ class _NodeReboot(Struct, eq=False):
             return True
         self._report(f"{name} has not returned from its reboot; switching it off and on")
         nodes = [node for node in cluster.nodes if node.name.lower() == name.lower()]
-        for reason in asyncio.run(switch_node_power(nodes, PowerAction.REBOOT, self._paths.prefix)).values():
+        for reason in asyncio.run(switch_node_power(self._paths, nodes, PowerAction.REBOOT)).values():
             if reason:
                 raise _make_error(f"cannot reset {name}: {reason}")
         return True

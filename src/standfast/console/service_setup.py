@@ -22,6 +22,7 @@ from standfast.console.host_socket import LINE_BYTES_MAX, PairingReply, PairingR
 from standfast.console.serving import describe_login, get_time_ms
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import ConfError, EngineError, RefusedError, StandfastError
+from standfast.linux.diskless_node import refuse_if_diskless
 from standfast.linux.files import read_file
 from standfast.linux.systemd import Systemd, find_systemd
 from standfast.linux.waiting import poll
@@ -65,6 +66,8 @@ def enable_console(args: Invocation, directory: DataDirectory) -> int:
             "this machine was not booted with systemd; run the console in the foreground: standfast console",
             code="console-service",
         )
+    remedy = "run the console on the boot server, and pair each node with: standfast node pair"
+    refuse_if_diskless("", "the console's accounts", remedy)
     cluster = _read_local_cluster(args.environ)
     codes = dict(args.pair or ())
     if unknown := sorted(codes.keys() - set(cluster.nodes if cluster else ())):

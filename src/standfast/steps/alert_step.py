@@ -4,6 +4,7 @@ from pathlib import Path
 
 from standfast.conf.toml_reader import TomlError, decode_file_text
 from standfast.errors import RefusedError
+from standfast.linux.diskless_node import is_from_boot_server, refuse_if_diskless
 from standfast.linux.file_replacement import remove_file, replace_file_durably
 from standfast.linux.files import read_file
 from standfast.node.files.node_paths import NodePaths
@@ -23,6 +24,9 @@ def install_alerts(paths: NodePaths, step: InstallAlerts) -> bool:
             code="step-failed",
         )
     changed = current != step.text
+    if changed and is_from_boot_server(path):
+        remedy = "edit it in the overlay on the boot server, and run there: standfast boot apply"
+        refuse_if_diskless(paths.prefix, f"a change of {path}", remedy)
     if manager is not None:
         changed |= manager.is_enabled(ALERTS_UNIT) != bool(step.text) or _read_text(_LOADED_COPY) != step.text
     if step.dry_run or not changed:

@@ -8,6 +8,7 @@ from pathlib import Path
 from standfast.engine.corosync.corosync_library import CorosyncError
 from standfast.engine.corosync.corosync_settings import reload_configuration
 from standfast.errors import RefusedError
+from standfast.linux.diskless_node import is_diskless
 from standfast.linux.file_replacement import replace_file_durably
 from standfast.linux.files import read_file
 from standfast.linux.programs import FULL_PATH
@@ -18,7 +19,6 @@ from standfast.node.corosync.corosync_process import CONF, read_cluster
 from standfast.node.corosync.running_corosync import find_corosync_process
 from standfast.node.files.node_paths import NodePaths
 from standfast.steps.key_file import check_key_length, find_key_path
-from standfast.wire.boot_receipt import RECEIPT_PATH
 from standfast.wire.steps.node_steps import CERTIFICATE_FILES, CheckQuorumServer, compute_key_digest
 
 RELOAD_S_MAX = 30.0
@@ -30,7 +30,7 @@ _CERTIFICATES = "/etc/corosync/qdevice/net/nssdb"
 def check_key(paths: NodePaths) -> None:
     """Refuse if a new key would not survive a reboot of this node."""
     read_cluster(paths.cluster_conf)
-    if Path(paths.prefix or "/", RECEIPT_PATH).exists():
+    if is_diskless(paths.prefix):
         raise RefusedError(
             "a diskless node gets its key from the boot server; replace the key manually (docs/operate/clusters.md)",
             code="step-failed",

@@ -12,6 +12,7 @@ from standfast.conf.load import load_cluster
 from standfast.conf.own_node import find_own_node, require_own_node
 from standfast.errors import StandfastError
 from standfast.ids import BootId
+from standfast.linux.diskless_node import is_diskless
 from standfast.linux.systemd import DAEMON_UNIT
 from standfast.node.corosync import corosync_conf, corosync_process
 from standfast.node.corosync.running_corosync import find_corosync_process, read_corosync_identity
@@ -57,6 +58,7 @@ def inspect_node(paths: NodePaths, step: Inspect, name_override: str) -> NodeFac
         key_digest=compute_key_digest(key),
         is_enabled=manager.is_enabled(DAEMON_UNIT) if manager else None,
         is_running=daemon is not None,
+        is_diskless=is_diskless(paths.prefix),
         has_former_alerts=has_former_alerts(paths),
         has_corosync=corosync is not None and corosync_conf.is_generated_conf(corosync_process.CONF),
         status=status and correct_states(status),

@@ -12,6 +12,7 @@ from standfast.conf.model import Cluster
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import parse_or_report
 from standfast.errors import RefusedError
+from standfast.linux.diskless_node import classify_file
 from standfast.linux.file_replacement import remove_file, replace_file_durably, sync_directory
 from standfast.linux.files import read_file
 from standfast.linux.systemd import DAEMON_UNIT, Systemd, find_systemd
@@ -22,6 +23,7 @@ from standfast.node.files.lock import LINE_BYTES, take_lock
 from standfast.node.files.node_paths import NodePaths
 from standfast.node.files.store_files import export_permanent_decisions, merge_into_disk_store
 from standfast.steps.key_file import check_key_length, find_key_path, looks_like_key
+from standfast.wire.kept_files import Keeping
 from standfast.wire.steps import node_steps
 from standfast.wire.steps.node_steps import (
     FILES_BYTES_MAX,
@@ -80,6 +82,8 @@ def export_files(paths: NodePaths) -> NodeFiles:
     root, site_files, size = Path(paths.prefix or "/"), [], len(conf.encode())
     for path in sorted(path for name in node_steps.SITE_DIRECTORIES for path in (root / name).rglob("*")):
         relative = str(path.relative_to(root))
+        if classify_file(relative) is Keeping.GENERATED:  # a receipt would mark another node as diskless
+            continue
         if is_site_path(relative) and path.is_file() and path != find_key_path(paths, cluster):
             if (size := size + path.stat().st_size) > FILES_BYTES_MAX:
                 text = f"{path}: the cluster's files exceed {FILES_BYTES_MAX >> 20} MiB; move large files elsewhere"

@@ -11,6 +11,7 @@ from standfast.command_line.declaration import Command, Invocation
 from standfast.decoding import UnreadableError
 from standfast.errors import RefusedError, StandfastError
 from standfast.linux.control_client import send_daemon_request
+from standfast.linux.diskless_node import refuse_if_diskless
 from standfast.node.files.node_paths import NodePaths, build_node_paths
 from standfast.node.startstop.daemon_call import call_daemon, describe_call_failure
 from standfast.steps import (
@@ -77,6 +78,7 @@ def main(args: Invocation) -> int:
 
 def _run_step(step: NodeStep, paths: NodePaths, environ: Mapping[str, str]) -> StepResult:
     name_override = find_name_override(environ)
+    _refuse_unstored_changes(step, paths.prefix)
     match step:
         case node_steps.Inspect():
             facts = node_checks.inspect_node(paths, step, name_override)
@@ -133,6 +135,19 @@ def _run_file_step(
     if isinstance(step, node_steps.InstallAlerts):
         return StepResult(changed=alert_step.install_alerts(paths, step))
     return server_files.run_step(step, paths)
+
+
+def _refuse_unstored_changes(step: NodeStep, prefix: str) -> None:
+    """On a diskless node, refuse the first step of a command whose files no boot server stores."""
+    if isinstance(step, InspectPostgresql | CheckPostgresqlTarget):
+        remedy = "put them into the overlay on the boot server, and use: standfast service create"
+        refuse_if_diskless(prefix, "the settings of PostgreSQL", remedy)
+    elif isinstance(step, node_steps.InstallServerFiles):
+        remedy = "put them into the overlay on the boot server, and run there: standfast boot apply"
+        refuse_if_diskless(prefix, "the copied files", remedy)
+    elif isinstance(step, InspectMirrorDisk):
+        remedy = "write it into the overlay on the boot server, and run there: standfast boot apply"
+        refuse_if_diskless(prefix, "the mirror's file in /etc/drbd.d", remedy)
 
 
 def _stop_all_members(paths: NodePaths) -> None:

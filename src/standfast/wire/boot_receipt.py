@@ -11,6 +11,8 @@ OFFER_NAME = "offered"  # in the directory of archived configuration versions
 DECISIONS_PATH = "etc/cluster/boot-server.decisions"  # the store file with which a node has booted
 DECISIONS_RECEIPT_PATH = "etc/cluster/boot-server.decisions-receipt"
 DECISIONS_OFFER_NAME = "offered-decisions"
+FILES_RECEIPT_PATH = "etc/cluster/boot-server.files-receipt"  # for the settings in kept_files.py
+RACE_RECEIPT_PATH = "etc/cluster/boot-server.race-receipt"  # for the fence race history
 RAM_ONLY = "cluster.conf exists only in RAM"  # identifies the warning about a missing receipt
 
 

@@ -15,7 +15,7 @@ from tests.support.waiting import eventually
 
 from standfast.boot.cluster_conf_nodes import read_configuration, write_configuration
 from standfast.boot.identity.identities import collect_node_files, is_stale, read_shared_contents
-from standfast.boot.settings_store import create_site
+from standfast.boot.settings_store import create_site, lock_directory
 from standfast.boot.site.paths import boot_paths_under
 from standfast.boot.site.settings import BootNode, Site
 from standfast.boot.tests.known_key import put_site_key
@@ -65,7 +65,7 @@ class BootServer:
 
     def boot_nodes(self) -> None:
         """Start all nodes with the files that the server has for them."""
-        shared = read_shared_contents(self.paths)
+        shared = read_shared_contents(self.paths, self.site)
         for entry, node in zip(self.site.nodes, self.cluster.nodes, strict=True):
             for name, file in collect_node_files(self.paths, self.site, entry, shared).items():
                 if name.startswith("etc/cluster/"):
@@ -95,10 +95,12 @@ class BootServer:
     def boots_with(self, version: int) -> bool:
         """Whether this version is in the server's cluster.conf and in every node's boot files."""
         paths, site = self.paths, self.site
-        return read_configuration(paths) == self.proposed[version] and not any(
-            is_stale(paths, site, node, collect_node_files(paths, site, node, read_shared_contents(paths)))
-            for node in site.nodes
-        )
+        with lock_directory(paths.state_dir):  # the nodes' fence race histories keep arriving
+            shared = read_shared_contents(paths, site)
+            return read_configuration(paths) == self.proposed[version] and not any(
+                is_stale(paths, site, node, collect_node_files(paths, site, node, shared))
+                for node in site.nodes
+            )
 
     def change(self, version: int, command: str) -> str:
         """Activate a version on the first node, and return the command's output; {} stands for the file."""

@@ -66,7 +66,7 @@ class ExploredMachine(Machine):
         super().begin()
         self.documents = {}  # hashing a configuration would slow down each copy of the world
         self.is_powered = True
-        self.race = resume_history(self.race.now, is_diskless=False)
+        self.race = resume_history(self.race.now, can_store=True)
 
     def end(self) -> None:
         super().end()

@@ -9,10 +9,19 @@ from standfast.boot.cluster_conf_nodes import (
     read_configuration,
 )
 from standfast.boot.dhcp_probe import find_other_dhcp_server
-from standfast.boot.identity.admission import read_machine_secret
+from standfast.boot.identity.admission import (
+    describe_exposed_nodes,
+    list_nodes_without_secret,
+    read_machine_secret,
+)
 from standfast.boot.identity.contents import HOSTS, SharedContents, is_loopback, parse_hosts_file
-from standfast.boot.identity.identities import collect_node_files, is_stale, read_shared_contents
-from standfast.boot.identity.overlay import find_ineffective_overlays
+from standfast.boot.identity.identities import (
+    collect_node_files,
+    is_stale,
+    list_unstored_files,
+    read_shared_contents,
+)
+from standfast.boot.identity.overlay import find_ineffective_overlays, read_overlay_files
 from standfast.boot.image.shared_root import find_shared_root_problems
 from standfast.boot.image.store import ImageStore, find_damaged_files
 from standfast.boot.mirror import read_mirror_lag_s
@@ -45,6 +54,7 @@ def main(args: Invocation, paths: BootPaths) -> int:
     present = (
         *find_full_disks(paths, site),
         *list_cluster_problems(seen),
+        *describe_exposed_nodes(paths, site),
         *list_node_problems(summarize_nodes(site, seen)),
     )
     args.out.writelines(f"{problem}\n" for problem in present)  # first, because the next step can fail
@@ -55,6 +65,7 @@ def main(args: Invocation, paths: BootPaths) -> int:
         f"note: {risk}\n"
         for risk in (
             *boot_checks.find_risks(site),
+            *boot_checks.warn_if_only_network_protects(site, list_nodes_without_secret(paths, site)),
             *boot_checks.warn_if_routed_via_boot_server(facts),
             *find_ineffective_overlays(paths, site),
         )
@@ -70,8 +81,9 @@ def _collect_facts(paths: BootPaths, site: Site) -> boot_checks.BootFacts:
     text = read_configuration(paths)
     cluster = load(paths.cluster_conf, text.encode()).cluster
     key = None if cluster is None else get_cluster_key_path(paths, text)
-    shared = SharedContents() if cluster is None else read_shared_contents(paths)
-    files = {node: collect_node_files(paths, site, node, shared) for node in site.nodes}
+    overlays = {node: read_overlay_files(paths, site, node) for node in site.nodes}
+    shared = SharedContents() if cluster is None else read_shared_contents(paths, site)
+    files = {node: collect_node_files(paths, site, node, shared, overlays[node]) for node in site.nodes}
     hosts = [parse_hosts_file(each[HOSTS].data.decode(errors="replace")) for each in files.values()]
     members = () if cluster is None else tuple(node.name for node in cluster.nodes)
     needed = () if cluster is None else list_host_names(cluster)
@@ -92,6 +104,7 @@ def _collect_facts(paths: BootPaths, site: Site) -> boot_checks.BootFacts:
             if any(is_loopback(known.get(name.lower(), "")) for name in (*names, *members))
         ),
         stale=tuple(node.name for node in site.nodes if cluster and is_stale(paths, site, node, files[node])),
+        unstored={node.name: list_unstored_files(paths, site, node) for node in site.nodes},
         unnamed=tuple(name for name in unlisted if name in members),
         unlisted=tuple(name for name in unlisted if name not in members or site.dns),
         addresses=hosts[0] if hosts else {},

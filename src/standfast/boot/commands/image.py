@@ -6,12 +6,12 @@ from typing import TextIO
 
 from msgspec.structs import replace
 
-from standfast.boot.apply_settings import apply_site
+from standfast.boot.apply_settings import apply_site, refresh_served_files
 from standfast.boot.image.build import build_image, edit_image_in_chroot, import_nfs_root
 from standfast.boot.image.manifest import Manifest, diff_package_versions, make_image_error
 from standfast.boot.image.store import ImageStore, check_bootable, find_damaged_files, remove
 from standfast.boot.rollout import find_running_image
-from standfast.boot.settings_store import edit_site, load_site, require_primary
+from standfast.boot.settings_store import edit_site, load_site, lock_directory, require_primary
 from standfast.boot.site.node_ranges import expand_node_ranges
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import RootMode, Site
@@ -140,6 +140,8 @@ def _remove(args: Invocation, store: ImageStore, out: TextIO) -> int:
             f"image {args.number} is booted by {users}; choose another one first: {PROGRAM} use N"
         )
     remove(store, args.number)
+    with lock_directory(store.paths.state_dir):
+        refresh_served_files(store.paths, store.site)  # it may have been the last image of an earlier release
     out.write(f"removed image {args.number}\n")
     return 0
 

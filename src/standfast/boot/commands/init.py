@@ -5,6 +5,7 @@ from pathlib import Path
 
 from standfast.boot.apply_settings import apply_site, preview_file_changes
 from standfast.boot.dhcp_probe import find_other_dhcp_server
+from standfast.boot.identity.admission import SECRET_RECIPE
 from standfast.boot.own_address import find_interface
 from standfast.boot.server_programs import NFS_PORT, check_installed, list_server_programs
 from standfast.boot.settings_store import create_site, load_site
@@ -27,6 +28,7 @@ from standfast.command_line.declaration import Command, Invocation, Option
     Option(
         "--nfs <directory>", "Location of NFS roots (default: /data/bootimage)", default="/data/bootimage"
     ),
+    Option("--trusted-network", "Admit machines without a secret, because only the nodes are on the network"),
     Option("--dry-run", "Show which files would change, and change nothing"),
 )
 def main(args: Invocation, paths: BootPaths) -> int:
@@ -49,6 +51,7 @@ def main(args: Invocation, paths: BootPaths) -> int:
         tftp=args.tftp,
         www=args.www,
         nfs=args.nfs,
+        trusted_network=args.trusted_network,
     )
     check_site(site, paths.settings)
     if args.dry_run:
@@ -69,6 +72,8 @@ def main(args: Invocation, paths: BootPaths) -> int:
     args.out.write(
         f"a firewall must allow on {interface}: UDP 53, 67, 69; TCP {tcp}, and {NFS_PORT} for NFS roots\n"
     )
+    if not site.trusted_network:
+        args.out.write(f"each machine needs a secret, or it is not admitted: {SECRET_RECIPE}\n")
     args.out.write(f"{address} is the boot server of {args.network}. Next: standfast boot image build\n")
     return 0
 

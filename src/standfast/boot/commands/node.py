@@ -6,6 +6,7 @@ import shlex
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
+from pathlib import Path
 
 from msgspec.structs import replace
 
@@ -17,6 +18,7 @@ from standfast.boot.cluster_conf_sync import (
     fetch_active_config_for_edit,
 )
 from standfast.boot.identity import admission
+from standfast.boot.identity.contents import HOSTS, parse_hosts_file
 from standfast.boot.image.store import ImageStore, check_bootable
 from standfast.boot.node_console import ConsoleCommand, build_console_command, exec_console
 from standfast.boot.node_hosts import update_node_hosts
@@ -32,6 +34,7 @@ from standfast.command_line.declaration import Argument, Command, Invocation, Op
 from standfast.conf.load import load
 from standfast.conf.model import ClusterNode
 from standfast.errors import ConfError
+from standfast.linux.files import read_file
 from standfast.text import align_columns
 from standfast.this_machine.facts import collect_machine_facts
 from standfast.wire.boot_receipt import RAM_ONLY
@@ -87,7 +90,7 @@ def _add(args: Invocation, paths: BootPaths, say: Say) -> int:
             node = settings.BootNode(
                 name=name,
                 macs=(settings.normalize_mac(mac, name),),
-                address=address.strip() or settings.find_next_free_address(site),
+                address=address.strip() or _choose_address(paths, site, name, args.fence_option),
             )
             site = replace(site, nodes=(*site.nodes, _apply_node_options(paths, site, node, args)))
         settings.check_site(site, paths.settings)
@@ -122,6 +125,16 @@ def _add(args: Invocation, paths: BootPaths, say: Say) -> int:
         node = settings.require_node(site, name)
         say(f"{name} is {node.address}; its machine is admitted at its first boot")
     return int(failed)
+
+
+def _choose_address(paths: BootPaths, site: settings.Site, name: str, fence_options: Sequence[str]) -> str:
+    """Return the next address that no node has, and that cluster.conf and /etc/hosts give to nothing else."""
+    reserved = cluster_conf_nodes.list_reserved_addresses(cluster_conf_nodes.read_configuration(paths), name)
+    reserved |= {option.partition("=")[2] for option in fence_options}
+    hosts = Path(paths.prefix or "/", HOSTS)
+    entries = parse_hosts_file(read_file(hosts).decode(errors="replace")) if hosts.exists() else {}
+    reserved |= set(entries.values()) - {entries.get(name.lower(), "")}
+    return settings.find_next_free_address(site, reserved)
 
 
 def _write_configuration(paths: BootPaths, text: str) -> None:
@@ -174,8 +187,9 @@ def _remove(args: Invocation, paths: BootPaths, say: Say) -> int:
 
     def report_warnings(text: str) -> None:
         # No receipt can be sent while this command holds the settings lock; it stores the file itself.
+        # The warning about quorum follows at the end, with the remedy for a boot server.
         for line in text.splitlines():
-            if RAM_ONLY not in line:
+            if RAM_ONLY not in line and "[I120]" not in line:
                 say(line)
 
     def edit(site: settings.Site) -> settings.Site:
@@ -245,7 +259,11 @@ def _show(args: Invocation, paths: BootPaths, say: Say) -> int:
         machine = "the next one that boots with its MAC address"
     else:
         machine = (
-            "admitted"
+            (
+                "admitted, without a secret"
+                if node.name in admission.list_nodes_without_secret(paths, site)
+                else "admitted"
+            )
             if admission.read_machine_secret(paths, node.name)
             else f"none; admit one: standfast boot node admit {node.name}"
         )
@@ -282,7 +300,7 @@ def _switch_power(args: Invocation, paths: BootPaths, say: Say) -> int:
     if power is not PowerAction.ON and not args.force:
         _refuse_if_members(paths, site, machines)
     failed, done = 0, "switched off and on" if power is PowerAction.REBOOT else f"switched {power}"
-    for name, reason in asyncio.run(switch_node_power(nodes, power, paths.prefix)).items():
+    for name, reason in asyncio.run(switch_node_power(paths, nodes, power)).items():
         say(f"{name}: {reason or done}")
         failed += bool(reason)
     return 1 if failed else 0

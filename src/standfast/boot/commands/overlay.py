@@ -29,15 +29,16 @@ def main(args: Invocation, paths: BootPaths) -> int:
 def _show(args: Invocation, paths: BootPaths, site: Site, out: TextIO) -> int:
     node = require_node(site, args.name)
     own = read_overlay_files(paths, site, node)
-    files = collect_node_files(paths, site, node, read_shared_contents(paths))
+    files = collect_node_files(paths, site, node, read_shared_contents(paths, site), own)
     if args.file is None:
+        origins = {True: "the node", False: "standfast boot"}
         rows = [("FILE", "MODE", "BYTES", "FROM")]
         rows += [
             (
                 f"/{path}",
                 f"{file.mode:o}",
                 str(len(file.data)),
-                "your overlay" if path in own else "standfast boot",
+                "your overlay" if path in own else origins[file.is_kept],
             )
             for path, file in sorted(files.items())
         ]

@@ -10,8 +10,12 @@ from pathlib import Path
 
 from standfast.boot.apply_settings import apply_site, refresh_served_files
 from standfast.boot.cluster_conf_sync import follow_active_config
-from standfast.boot.identity.admission import CallerAddress, register_machine_secret
-from standfast.boot.identity.identities import write_identities
+from standfast.boot.identity.admission import (
+    CallerAddress,
+    list_nodes_without_secret,
+    register_machine_secret,
+)
+from standfast.boot.identity.identities import refresh_kept_files
 from standfast.boot.mirror import pull_from_primary
 from standfast.boot.server.http_service import RequestHandlers, listen
 from standfast.boot.server_programs import PORT
@@ -49,9 +53,10 @@ def main(args: Invocation, paths: BootPaths) -> int:
             except StandfastError as refusal:
                 say(f"refused {caller.address}: {refusal}")
                 raise
-            write_identities(paths, site)
+            refresh_kept_files(paths, site, node.name)
             refresh_served_files(paths, site)
-        say(f"admitted the machine {caller.mac or caller.address} as {node.name}")
+        note = ", without a secret" if node.name in list_nodes_without_secret(paths, site) else ""
+        say(f"admitted the machine {caller.mac or caller.address} as {node.name}{note}")
         return "admitted"
 
     def note(caller: CallerAddress, words: dict[str, str]) -> None:

@@ -4,6 +4,7 @@ import time
 
 from msgspec import json
 
+from standfast.boot.identity.admission import describe_exposed_nodes
 from standfast.boot.observation import observe_site
 from standfast.boot.server.boot_overview import (
     BootCondition,
@@ -40,7 +41,11 @@ def main(args: Invocation, paths: BootPaths) -> int:
         nodes=lines,
         unknown=list_unknown_macs(paths, site),
         programs=programs,
-        problems=(*find_full_disks(paths, site), *list_cluster_problems(seen)),
+        problems=(
+            *find_full_disks(paths, site),
+            *list_cluster_problems(seen),
+            *describe_exposed_nodes(paths, site),
+        ),
     )
     if args.json:
         args.out.write(json.encode(status).decode() + "\n")

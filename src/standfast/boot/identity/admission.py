@@ -8,6 +8,7 @@ import os
 import re
 from base64 import b64decode
 from binascii import Error as Base64Error
+from collections.abc import Iterator
 from pathlib import Path
 
 from msgspec import Struct
@@ -20,6 +21,7 @@ from standfast.linux.file_replacement import replace_file_durably
 from standfast.linux.files import read_file
 
 PRIVILEGED_PORT_MAX = 1023  # only root can send from ports up to this one
+SECRET_RECIPE = "set its asset tag or an SMBIOS OEM string to standfast: and 20 or more random characters"
 _SECRET = re.compile(r"([0-9a-f]{64}) ([0-9a-f]{32})")
 
 
@@ -57,9 +59,36 @@ def read_machine_secret(paths: BootPaths, node: str) -> str:
         return ""
 
 
+def record_secret(paths: BootPaths, node: str, *, has_secret: bool) -> None:
+    """Record whether a node's machine has a real secret, or only its serial numbers. Raises OSError."""
+    mark = Path(paths.secret_marks_dir, node)
+    if has_secret:
+        mark.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        mark.touch()
+    else:
+        mark.unlink(missing_ok=True)
+
+
+def list_nodes_without_secret(paths: BootPaths, site: Site) -> list[str]:
+    """Return the admitted nodes that are not known to have a secret. The first stage of 0.4.0 does not tell."""
+    admitted = (node.name for node in site.nodes if read_machine_secret(paths, node.name))
+    return [name for name in admitted if not Path(paths.secret_marks_dir, name).exists()]
+
+
+def describe_exposed_nodes(paths: BootPaths, site: Site) -> Iterator[str]:
+    """Yield a problem if nodes without a secret are on a network that is not trusted. Raises OSError."""
+    if not site.trusted_network and (names := list_nodes_without_secret(paths, site)):
+        yield (
+            f"Not known to have a secret: {', '.join(names)}. A machine that takes the address of one can get the "
+            f'cluster key. For each, {SECRET_RECIPE}, run "standfast boot node admit NODE", and restart it with a '
+            f"current image. If only the nodes are on this network, set trusted_network = true in {paths.settings}"
+        )
+
+
 def forget_machine(paths: BootPaths, node: str) -> None:
-    """Forget a node's machine and its token. Raises OSError."""
-    for directory in (paths.machine_secrets_dir, paths.admission_tokens_dir):
+    """Forget a node's machine, its token and its files. Raises OSError."""
+    directories = (paths.machine_secrets_dir, paths.admission_tokens_dir, paths.secret_marks_dir)
+    for directory in (*directories, paths.kept_files_dir, paths.applied_overlays_dir):
         Path(directory, node).unlink(missing_ok=True)
 
 
@@ -78,6 +107,17 @@ def register_machine_secret(paths: BootPaths, site: Site, caller: CallerAddress,
             f"this is not the machine that was admitted as {node.name}: its hardware has changed, or another machine has "
             f"taken its place; if that is right, run on the boot server: standfast boot node admit {node.name}"
         )
+    has_secret = words.get("kind") == "secret"
+    if not (has_secret or site.trusted_network or secret[0] == read_machine_secret(paths, node.name)):
+        cause = (
+            "it has no secret" if "kind" in words else "its image is too old to tell whether it has a secret"
+        )
+        remedy = SECRET_RECIPE if "kind" in words else "run: standfast boot image build"
+        raise _make_refusal_error(
+            f"{cause}, so other machines could get the cluster key; {remedy}, or set trusted_network = true in "
+            "boot.toml if only the nodes are on this network"
+        )
+    record_secret(paths, node.name, has_secret=has_secret)
     directory = Path(paths.machine_secrets_dir)
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     replace_file_durably(directory / node.name, secret[0].encode())

@@ -12,17 +12,25 @@ from standfast.boot.site.settings import JOURNAL_PORT, BootNode, Site, list_dns_
 from standfast.cluster.store.boot_decisions import make_decisions_receipt
 from standfast.cluster.store.durable_store import Store, encode_store
 from standfast.wire.boot_receipt import DECISIONS_PATH, DECISIONS_RECEIPT_PATH, RECEIPT_PATH, make_receipt
+from standfast.wire.kept_files import NODE_SETTINGS
 
 PUBLIC, SECRET = 0o644, 0o600
 HOSTS = "etc/hosts"
 AUTHORIZED_KEYS = "root/.ssh/authorized_keys"
+_PEER_KEY, _PEER_HOSTS = "etc/ssh/standfast_peer_key", "etc/ssh/standfast_known_hosts"
+_PEER_SETTINGS = "etc/ssh/ssh_config.d/standfast.conf"
+PEER_LOGIN_FILES = (_PEER_KEY, _PEER_HOSTS, _PEER_SETTINGS)
 
 
 class OverlayFile(Struct, frozen=True):
-    """One file with its permissions."""
+    """One file with its permissions, or a symbolic link to `link`. `is_kept` marks a file that the node has written."""
 
     data: bytes
     mode: int = PUBLIC
+    uid: int = 0
+    gid: int = 0
+    link: str = ""
+    is_kept: bool = False
 
 
 class SharedContents(Struct, frozen=True, kw_only=True):
@@ -33,6 +41,9 @@ class SharedContents(Struct, frozen=True, kw_only=True):
     authkey_file: str = "etc/cluster/authkey"
     decisions: Store = ()
     authorized_keys: bytes = b""
+    peer_key: bytes = b""  # private
+    known_hosts: bytes = b""
+    device_files: dict[str, OverlayFile] = {}  # the server's files that fence devices name, such as passwords
     members: tuple[tuple[str, str], ...] = ()  # (name, address) of hosts in cluster.conf
 
 
@@ -50,7 +61,7 @@ def generate_node_files(
             f"[Upload]\nURL=http://{site.address}:{JOURNAL_PORT}\n".encode()
         ),
         # Keeps the node name even if the host name is changed at run time.
-        "etc/default/standfast": OverlayFile(f"CMAN_NODENAME={node.name}\n".encode()),
+        NODE_SETTINGS: OverlayFile(f"CMAN_NODENAME={node.name}\n".encode()),
         **{
             f"etc/ssh/{name}": OverlayFile(key, PUBLIC if name.endswith(".pub") else SECRET)
             for name, key in host_keys.items()
@@ -58,6 +69,10 @@ def generate_node_files(
     }
     if shared.authorized_keys:
         files[AUTHORIZED_KEYS] = OverlayFile(shared.authorized_keys, SECRET)
+    if shared.peer_key:
+        files[_PEER_KEY] = OverlayFile(shared.peer_key, SECRET)
+        files[_PEER_HOSTS] = OverlayFile(shared.known_hosts)
+        files[_PEER_SETTINGS] = OverlayFile(_render_peer_ssh_settings(site).encode())
     if shared.cluster_conf:
         files["etc/cluster/cluster.conf"] = OverlayFile(shared.cluster_conf, 0o640)
         files[RECEIPT_PATH] = OverlayFile(make_receipt(shared.cluster_conf), SECRET)
@@ -66,6 +81,15 @@ def generate_node_files(
     if shared.authkey:
         files[shared.authkey_file] = OverlayFile(shared.authkey, 0o400)
     return files
+
+
+def _render_peer_ssh_settings(site: Site) -> str:
+    """Return the ssh_config(5) with which the commands for the whole cluster log in to the other nodes."""
+    names = (name for node in site.nodes for name in (*list_dns_names(node.name, site.domain), node.address))
+    return (
+        f"Match originalhost {','.join(names)} localuser root\n"
+        f"  IdentityFile /{_PEER_KEY}\n  GlobalKnownHostsFile /{_PEER_HOSTS}\n"
+    )
 
 
 def render_hosts_file(site: Site, members: Iterable[tuple[str, str]] = ()) -> str:

@@ -11,10 +11,12 @@ from pathlib import Path, PurePosixPath
 from string import Template
 
 from standfast.boot.identity.contents import AUTHORIZED_KEYS, SECRET, OverlayFile
-from standfast.boot.identity.ssh_keys import ensure_server_login_key
+from standfast.boot.identity.sealing import pack_files, unpack_files
+from standfast.boot.identity.ssh_keys import list_authorized_keys
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site
 from standfast.errors import ConfError
+from standfast.linux.file_replacement import replace_file_durably
 from standfast.linux.files import read_file
 
 FILES_MAX = 2000  # per overlay directory
@@ -30,7 +32,8 @@ _NETWORKD = b"[Unit]\nWants=systemd-networkd.service systemd-networkd-wait-onlin
 def read_overlay_files(paths: BootPaths, site: Site, node: BootNode) -> dict[str, OverlayFile]:
     """Return the files that are laid over this node's root. Raises StandfastError, OSError.
 
-    The boot server's key stays in root's authorized_keys. Files for systemd-networkd make it start before corosync.
+    The keys of the boot server and the nodes stay in root's authorized_keys.
+    Files for systemd-networkd make it start before corosync.
     """
     files: dict[str, OverlayFile] = {}
     for directory in list_overlay_directories(paths, node):
@@ -41,7 +44,7 @@ def read_overlay_files(paths: BootPaths, site: Site, node: BootNode) -> dict[str
     if files.pop(f"{AUTHORIZED_KEYS}{REMOVED}", None) or AUTHORIZED_KEYS in files:
         own = files.get(AUTHORIZED_KEYS, OverlayFile(b""))
         # sshd ignores a file that others can write.
-        files[AUTHORIZED_KEYS] = OverlayFile(ensure_server_login_key(paths) + own.data, SECRET)
+        files[AUTHORIZED_KEYS] = OverlayFile(list_authorized_keys(paths, site) + own.data, SECRET)
     if any(PurePosixPath("/", path).match(_NETWORK_FILES) for path in files):
         files.setdefault(_NETWORKD_DROP_IN, OverlayFile(_NETWORKD))
     if removed := sorted(path for path in files if path.endswith(REMOVED)):
@@ -54,6 +57,22 @@ def read_overlay_files(paths: BootPaths, site: Site, node: BootNode) -> dict[str
             f"{paths.overlays}: more than {size} MiB for {node.name}; put large files into the image"
         )
     return files
+
+
+def save_applied_overlay(paths: BootPaths, node: BootNode, files: dict[str, OverlayFile]) -> None:
+    """Record the overlay that a node gets from now on. Raises OSError."""
+    file, packed = Path(paths.applied_overlays_dir, node.name), pack_files(files)
+    file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if not file.exists() or read_file(file, 2 * TOTAL_BYTES_MAX) != packed:
+        replace_file_durably(file, packed)
+
+
+def read_applied_overlay(paths: BootPaths, site: Site, node: BootNode) -> dict[str, OverlayFile]:
+    """Return a node's overlay as it was last applied, or as it is if it never was. Raises StandfastError, OSError."""
+    file = Path(paths.applied_overlays_dir, node.name)
+    if not file.exists():
+        return read_overlay_files(paths, site, node)
+    return unpack_files(read_file(file, 2 * TOTAL_BYTES_MAX))
 
 
 def list_overlay_directories(paths: BootPaths, node: BootNode) -> tuple[Path, ...]:

@@ -22,11 +22,18 @@ CIPHER = ("-aes-256-ctr", "-pbkdf2", "-iter", "100000", "-md", "sha512")
 
 
 def pack_files(files: Mapping[str, OverlayFile]) -> bytes:
-    """Return a tar.gz of the files, all root's; the same files give the same bytes.
+    """Return a tar.gz of the files; the same files give the same bytes.
 
     Directories are not in it: those of the image keep their permissions.
     """
     return gzip.compress(_build_tar(dict(sorted(files.items()))), mtime=0)
+
+
+def unpack_files(packed: bytes) -> dict[str, OverlayFile]:
+    """Return the regular files in an archive from `pack_files`."""
+    with tarfile.open(fileobj=io.BytesIO(packed), mode="r:gz") as archive:
+        opened = ((member, archive.extractfile(member)) for member in archive)
+        return {member.name: OverlayFile(file.read(), member.mode) for member, file in opened if file}
 
 
 class IdentityStatement(Struct, frozen=True):
@@ -56,6 +63,10 @@ def _build_tar(files: Mapping[str, OverlayFile]) -> bytes:
         for path, file in files.items():
             member = tarfile.TarInfo(path)
             member.mode, member.size = file.mode, len(file.data)
+            member.uid, member.gid = file.uid, file.gid
+            member.mtime = int(file.is_kept)  # the node reports every file whose time is not 0
+            if file.link:
+                member.type, member.linkname = tarfile.SYMTYPE, file.link
             archive.addfile(member, io.BytesIO(file.data))
     return buffer.getvalue()
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from standfast.boot.program_call import call_checked
 from standfast.boot.site.paths import BootPaths
-from standfast.boot.site.settings import BootNode, Site
+from standfast.boot.site.settings import BootNode, Site, list_dns_names
 from standfast.linux.file_replacement import replace_file
 from standfast.linux.files import read_file
 
@@ -19,6 +19,12 @@ def ensure_server_login_key(paths: BootPaths) -> bytes:
     return ensure_key_pair(Path(paths.ssh_key), "standfast-boot")
 
 
+def list_authorized_keys(paths: BootPaths, site: Site) -> bytes:
+    """Return the keys of the boot server and of the other nodes, for root. Raises StandfastError, OSError."""
+    peers = ensure_key_pair(Path(paths.peer_key), "standfast-nodes")
+    return ensure_server_login_key(paths) + f'from="{site.network}" '.encode() + peers
+
+
 def ensure_host_keys(paths: BootPaths, node: str) -> dict[str, bytes]:
     """Return a node's host keys by their file names; made where there are none. Raises StandfastError, OSError."""
     private = Path(paths.host_keys, node, HOST_KEY)
@@ -28,8 +34,13 @@ def ensure_host_keys(paths: BootPaths, node: str) -> dict[str, bytes]:
 
 def write_known_hosts(paths: BootPaths, site: Site) -> None:
     """Write the nodes' host keys to the boot server's known_hosts. Raises StandfastError, OSError."""
-    lines = [f"{node.name},{node.address} {_public_host_key(paths, node)}" for node in site.nodes]
-    replace_file(Path(paths.known_hosts), "".join(f"{line}\n" for line in lines).encode())
+    replace_file(Path(paths.known_hosts), render_known_hosts(paths, site))
+
+
+def render_known_hosts(paths: BootPaths, site: Site) -> bytes:
+    """Return a known_hosts file with all nodes. Raises StandfastError, OSError."""
+    names = {node: (*list_dns_names(node.name, site.domain), node.address) for node in site.nodes}
+    return "".join(f"{','.join(names[node])} {_public_host_key(paths, node)}\n" for node in names).encode()
 
 
 def _public_host_key(paths: BootPaths, node: BootNode) -> str:

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from standfast.boot.image import base, installation, system_units
+from standfast.boot.image import accounts, base, installation, system_units
 from standfast.boot.image.apt import prepare_apt_state, resolve_package_versions, update_package_lists
 from standfast.boot.image.build_tools import link_or_copy, pack_squashfs, run_build_tool, unpack_layers
 from standfast.boot.image.first_stage import (
@@ -32,12 +32,14 @@ from standfast.boot.image.packages import (
 )
 from standfast.boot.image.shared_root import find_shared_root_problems, remove_host_keys_and_machine_id
 from standfast.boot.image.store import (
+    PRIVILEGED_MARK,
     ImageStore,
     allocate_image_number,
     open_build_directory,
     open_staging_directory,
     publish_image,
 )
+from standfast.boot.loader_programs import refresh_boot_loaders
 from standfast.linux.programs import SYSTEM_PATH, run_attached
 from standfast.node.daemon import systemd_ordering
 
@@ -124,13 +126,20 @@ def build_image(store: ImageStore, say: Callable[[str], None]) -> Manifest:
             link_or_copy(packages.get_file_path(base.KERNEL), image / "vmlinuz")
             shutil.copyfile(packages.get_file_path(base.PACKAGES), image / "packages")
             layers: tuple[str, ...] = (base.ROOT, OWN_LAYER)
-            if scripts := sorted(Path(store.paths.image_scripts).glob("[!.]*.sh")):
+            scripts, ids = (
+                sorted(Path(store.paths.image_scripts).glob("[!.]*.sh")),
+                accounts.collect_known_ids(store),
+            )
+            if scripts or accounts.needs_renumbering(accounts.read_layer_ids(image / base.ROOT), ids):
                 unpack_layers((image / layer for layer in layers), scratch / "root")
                 for layer in layers:
                     (image / layer).unlink()  # the base layer is a hard link into the cache
-                _run_image_scripts(scratch / "root", scripts, say)
+                _customize_root(scratch / "root", scripts, ids, say)
                 _pack_changed_root(scratch / "root", image, say)
                 layers = (base.ROOT,)
+            accounts.record_ids(store, accounts.merge_ids(ids, accounts.read_layer_ids(image / base.ROOT)))
+            refresh_boot_loaders(store.paths, store.site, Path(apt.directory, "apt.conf"), say)
+            (image / PRIVILEGED_MARK).touch()
             programs, modules = packages.get_file_path(base.PROGRAMS), packages.load_kernel_modules(scratch)
             first_stage = build_initramfs(programs, modules, public_key, store.site.modules)
             (image / "initrd.img").write_bytes(compress_initramfs(first_stage, scratch))
@@ -175,6 +184,7 @@ def import_nfs_root(store: ImageStore, directory: Path, say: Callable[[str], Non
         )
         with open_staging_directory(store) as image:
             shutil.copyfile(kernels[-1], image / "vmlinuz")
+            (image / PRIVILEGED_MARK).touch()
             (image / "initrd.img").write_bytes(compress_initramfs(first_stage, scratch))
             manifest = Manifest(
                 number=allocate_image_number(store),
@@ -209,7 +219,9 @@ def edit_image_in_chroot(store: ImageStore, number: int, say: Callable[[str], No
             return None
         with open_staging_directory(store) as image:
             _pack_changed_root(root, image, say)
-            for name in ("vmlinuz", "initrd.img"):
+            for name in {"vmlinuz", "initrd.img", PRIVILEGED_MARK}.intersection(
+                file.name for file in before.files
+            ):
                 link_or_copy(store.http_directory / str(number) / name, image / name)
             now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
             return publish_image(
@@ -226,6 +238,17 @@ def _pack_changed_root(root: Path, image: Path, say: Callable[[str], None]) -> N
     (image / "packages").write_text(run_build_tool(query, "dpkg"))
     say("compressing the new image")
     pack_squashfs(root, image / base.ROOT)
+
+
+def _customize_root(
+    root: Path, scripts: Sequence[Path], ids: accounts.AccountIds, say: Callable[[str], None]
+) -> None:
+    """Run the scripts. Accounts get their known IDs before that, for the scripts to see, and those of the scripts after."""
+    for line in accounts.renumber_accounts(root, ids):
+        say(line)
+    _run_image_scripts(root, scripts, say)
+    for line in accounts.renumber_accounts(root, ids):
+        say(line)
 
 
 def _run_image_scripts(root: Path, scripts: Sequence[Path], say: Callable[[str], None]) -> None:

@@ -13,6 +13,7 @@ fi
 PAUSE_S=60         # delay before rebooting after a fatal error
 CARD_S=15          # longest time for a card to appear
 CLOCK_S=5          # a clock that differs less from the boot server's is left alone
+SECRET_LENGTH=20   # fewer characters are not a secret
 SERVICE_PORT=16853
 ROOM=/run/standfast-root # what the root is made of; visible in the running system
 export PATH=/bin OPENSSL_CONF=/dev/null
@@ -90,7 +91,8 @@ network() {
     usleep 100000
   done
   ip link set lo up
-  ip link set "$card" up
+  why="$(ip link set "$card" up 2>&1)" ||
+    give_up "the card ${mac:-$card} cannot be started (${why##*: }); it may lack its firmware: add that to packages in boot.toml, such as firmware-bnx2, then build a new image"
   wait_s=2
   until udhcpc -f -q -n -i "$card" -s /init -t 8 -T 1 -A 1 >/dev/null 2>&1 && [ -s /lease ]; do
     read -r carrier <"/sys/class/net/$card/carrier" 2>/dev/null
@@ -202,11 +204,14 @@ keep() {
 
 # --- who this machine is -----------------------------------------------------------------------------------------
 
-# What only root of this machine can read: a secret that was given to it, else its numbers.
+# Prints the digest of a secret that was given to this machine, or else of its serial numbers, which are not secret.
 machine_secret() {
   load qemu_fw_cfg
   given="$(grep -a -o 'standfast:[!-~]*' /sys/firmware/dmi/tables/DMI 2>/dev/null | head -n 1)"
   [ -n "$given" ] || given="$(cat /sys/firmware/qemu_fw_cfg/by_name/opt/standfast/secret/raw 2>/dev/null)"
+  mkdir -p $ROOM
+  random="${given#standfast:}"
+  [ ${#random} -lt $SECRET_LENGTH ] || touch $ROOM/has-secret
   if [ -z "$given" ]; then
     for number in product_uuid product_serial board_serial chassis_serial chassis_asset_tag; do
       given="$given$number=$(cat /sys/class/dmi/id/$number 2>/dev/null)
@@ -237,6 +242,7 @@ fetch_identity() {
   wait_s=2
   until why="$(timeout 20 wget -q -S -O /identity/all "$server/identity/$name" 2>&1)"; do
     case "$why" in
+      *" 403 "*) give_up "$host refuses the identity of $name to ${address%/*}; run there: standfast boot apply" ;;
       *" 404 "*) give_up "$host has no identity for $name, since its machine is not admitted; run there: standfast boot node admit $name" ;;
     esac
     why="${why##*wget: }"
@@ -252,15 +258,15 @@ fetch_identity() {
     give_up "the identity of $name is damaged; run on $host: standfast boot apply"
 }
 
-# Gives the boot server this machine's secret, with the one-time token, from a port that only root can use.
+# Gives the boot server this machine's secret, with the one-time token.
 ask_admission() {
   say "this machine asks $host to be admitted as $name"
+  kind=serial-numbers
+  [ ! -e $ROOM/has-secret ] || kind=secret
   body="node $name
 token $token
+kind $kind
 secret $(echo -n "$(cat /secret) $token" | openssl pkeyutl -encrypt -pubin -inkey /site.pub -pkeyopt rsa_padding_mode:oaep -pkeyopt rsa_oaep_md:sha256 | base64 -w 0)"
-  # busybox cannot choose a port, so for this while the kernel chooses among root's.
-  echo 600 >/proc/sys/net/ipv4/ip_unprivileged_port_start
-  echo 600 1023 >/proc/sys/net/ipv4/ip_local_port_range
   wait_s=2
   while :; do
     printf 'POST /admit HTTP/1.0\r\nContent-Length: %s\r\n\r\n%s' ${#body} "$body" |
@@ -271,14 +277,17 @@ secret $(echo -n "$(cat /secret) $token" | openssl pkeyutl -encrypt -pubin -inke
     say "the admission service at $host:$SERVICE_PORT does not respond; run there: standfast boot apply. Retrying in $wait_s s"
     pause
   done
-  echo 32768 60999 >/proc/sys/net/ipv4/ip_local_port_range
-  echo 1024 >/proc/sys/net/ipv4/ip_unprivileged_port_start
 }
 
 identity() {
   machine_secret >/secret
+  # The boot server answers only ports that need root. busybox cannot choose one, so the kernel is left no other choice.
+  echo 600 >/proc/sys/net/ipv4/ip_unprivileged_port_start
+  echo 600 1023 >/proc/sys/net/ipv4/ip_local_port_range
   [ -z "$token" ] || ask_admission
   fetch_identity
+  echo 32768 60999 >/proc/sys/net/ipv4/ip_local_port_range
+  echo 1024 >/proc/sys/net/ipv4/ip_unprivileged_port_start
   open_identity ||
     give_up "the identity of $name was made for other hardware; if this is the right machine, run on $host: standfast boot node admit $name"
 }

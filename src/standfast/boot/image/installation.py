@@ -7,6 +7,7 @@ import shutil
 import ssl
 import sys
 from importlib import metadata
+from importlib.util import cache_from_source
 from pathlib import Path
 
 import standfast
@@ -24,9 +25,7 @@ from {module} import {function}
 sys.exit({function}())
 """
 _PYTHON = f"python{sys.version_info.major}.{sys.version_info.minor}"
-_LEFT_OUT = shutil.ignore_patterns(
-    "tests", "devtools", "__pycache__", "*.pyi", "*.c", "*.h", "*.pxd", "*.pxi"
-)
+_LEFT_OUT = shutil.ignore_patterns("tests", "devtools", "*-pytest-*", "*.pyi", "*.c", "*.h", "*.pxd", "*.pxi")
 
 
 def get_standfast_version() -> str:
@@ -50,7 +49,7 @@ def copy_installation(root: Path) -> None:
 
 
 def copy_files(root: Path) -> None:
-    """Copy this release, its Python and its commands below a root, without bytecode. Raises OSError, StandfastError."""
+    """Copy this release, its Python, its commands and any bytecode below a root. Raises OSError, StandfastError."""
     home = root / HOME
     _copy_runtime(home)
     packages = home / "lib" / _PYTHON / "site-packages"
@@ -75,7 +74,7 @@ def _copy_runtime(home: Path) -> None:
     """Copy the interpreter, its libraries, and its links to the system's certificates and time zones."""
     require_bundled_runtime()
     source = Path(sys.base_prefix)
-    unused = shutil.ignore_patterns("__pycache__", "site-packages", "ensurepip", "venv")
+    unused = shutil.ignore_patterns("site-packages", "ensurepip", "venv")
     for name in (f"lib/{_PYTHON}", "licenses", "ssl"):
         shutil.copytree(source / name, home / name, symlinks=True, ignore=unused)
     for directory in ("bin", "share"):
@@ -118,7 +117,7 @@ def _collect_dependencies(name: str, found: set[str]) -> set[str]:
 
 def _copy_distribution(found: metadata.Distribution, packages: Path, home: Path) -> None:
     for file in found.files or ():
-        if "__pycache__" in file.parts or file.suffix in {".pth", ".pyi", ".h", ".c", ".pxd", ".pxi"}:
+        if file.suffix in {".pyc", ".pth", ".pyi", ".h", ".c", ".pxd", ".pxi"}:
             continue
         below = [part for part in file.parts if part != ".."]
         if file.parts[0] != "..":
@@ -130,7 +129,12 @@ def _copy_distribution(found: metadata.Distribution, packages: Path, home: Path)
         else:
             continue  # scripts are regenerated
         target.parent.mkdir(parents=True, exist_ok=True)
-        shutil.copyfile(str(found.locate_file(file)), target)
+        source = Path(str(found.locate_file(file)))
+        shutil.copyfile(source, target)
+        if source.suffix == ".py" and (bytecode := Path(cache_from_source(source))).exists():
+            os.utime(target, ns=(source.stat().st_mtime_ns,) * 2)  # the bytecode is valid only with this time
+            (target.parent / "__pycache__").mkdir(exist_ok=True)
+            shutil.copyfile(bytecode, target.parent / "__pycache__" / bytecode.name)
 
 
 def _copy_own_code(packages: Path, home: Path) -> None:

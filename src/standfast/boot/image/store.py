@@ -33,6 +33,9 @@ from standfast.linux.file_replacement import replace_file_durably, sync_director
 from standfast.linux.files import read_file
 
 LOADED = ("vmlinuz", "initrd.img")  # by boot loaders
+PRIVILEGED_MARK = (
+    "privileged-port"  # in an image whose first stage fetches the identity from a port below 1024
+)
 LAST_NUMBER = "last-number"  # the file in the build cache that has the highest image number ever used
 
 
@@ -84,6 +87,13 @@ def check_bootable(store: ImageStore, number: int, roots: Iterable[RootMode]) ->
     if store.load_manifest(number).adopted and RootMode.RAM in roots:
         text = f'image {number} is a root for NFS only; set root = "nfs" in {store.paths.settings} first'
         raise make_image_error(text)
+
+
+def can_all_use_privileged_ports(store: ImageStore) -> bool:
+    """Whether every image asks for its identity from a port that only root can use. Those of 0.4.0 do not."""
+    return all(
+        (store.http_directory / str(number) / PRIVILEGED_MARK).exists() for number in store.list_numbers()
+    )
 
 
 @contextmanager

@@ -9,7 +9,8 @@ from standfast.boot.site.settings import BootNode, RootMode, Site
 
 GRUB = "grub"  # the directory compiled into the signed network GRUB
 IPXE_FIRST = "boot.ipxe"
-NO_IMAGE = "The boot server has no image for this machine. Build one there: standfast boot image build"
+FAILURE = "This machine cannot load an image, and reboots. Run on the boot server: standfast boot check"
+RETRY_S = 10
 CONSOLES = "console=tty0 console=ttyS0,115200"
 
 
@@ -26,7 +27,8 @@ def build_kernel_command_line(site: Site, node: BootNode, mac: str, token: str =
         else "",
         f"BOOTIF=01-{mac.replace(':', '-')}",
         "net.ifnames=0 panic=30",  # reboot after a panic instead of waiting for input
-        CONSOLES,
+        # The kernel uses only the first serial console.
+        "console=tty0" if "console=ttyS" in site.kernel_options else CONSOLES,
         site.kernel_options,
     ]
     return " ".join(word for word in words if word)
@@ -38,14 +40,18 @@ def render_tftp_files(site: Site, admissions: Mapping[str, str]) -> Iterator[tup
     for node, mac, line in _list_boot_entries(site, admissions):
         image = f"img/{site.get_next_boot_image(node)}"
         text = f"DEFAULT node\nLABEL node\n  KERNEL {image}/vmlinuz\n  INITRD {image}/initrd.img\n  APPEND {line}\n"
+        text += _PXELINUX_RETRY
         yield f"pxelinux.cfg/01-{mac.replace(':', '-')}", text
     # The signed GRUB reads this one file, and looks for no other by itself.
-    yield f"{GRUB}/grub.cfg", "source $prefix/node-$net_default_mac.cfg\n"
+    yield (
+        f"{GRUB}/grub.cfg",
+        f"source $prefix/node-$net_default_mac.cfg\necho '{FAILURE}'\nsleep {RETRY_S}\nreboot\n",
+    )
     for node, mac, line in _list_boot_entries(site, admissions):
         image = f"(tftp,{site.address})/img/{site.get_next_boot_image(node)}"  # it cannot load by HTTP
         yield (
             f"{GRUB}/node-{mac}.cfg",
-            f"linux {image}/vmlinuz {_quote_for_grub(line)}\ninitrd {image}/initrd.img\nboot\n",
+            f"if linux {image}/vmlinuz {_quote_for_grub(line)}; then\nif initrd {image}/initrd.img; then\nboot\nfi\nfi\n",
         )
 
 
@@ -53,7 +59,7 @@ def render_http_files(site: Site, admissions: Mapping[str, str]) -> Iterator[tup
     """Yield the files below the HTTP root."""
     yield (
         IPXE_FIRST,
-        f"#!ipxe\nchain {site.url}/ipxe/${{mac:hexhyp}}.ipxe ||\necho {NO_IMAGE}\nsleep 10\nreboot\n",
+        f"#!ipxe\nchain {site.url}/ipxe/${{mac:hexhyp}}.ipxe ||\necho {FAILURE}\nsleep {RETRY_S}\nreboot\n",
     )
     for node, mac, line in _list_boot_entries(site, admissions):
         base = f"{site.url}/img/{site.get_next_boot_image(node)}"
@@ -74,10 +80,11 @@ def _quote_for_grub(line: str) -> str:
     return " ".join("'" + word.replace("'", "'\\''") + "'" for word in line.split())
 
 
-_PXELINUX_NONE = f"""\
-SAY {NO_IMAGE}
-DEFAULT again
-TIMEOUT 100
+# After a failure, pxelinux shows its prompt until the timeout.
+_PXELINUX_RETRY = f"""\
+TIMEOUT {10 * RETRY_S}
+ONTIMEOUT again
 LABEL again
   COM32 reboot.c32
 """
+_PXELINUX_NONE = f"SAY {FAILURE}\nPROMPT 1\nDEFAULT again\n{_PXELINUX_RETRY}"

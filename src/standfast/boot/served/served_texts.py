@@ -1,7 +1,7 @@
 """Generates all configuration files for the server programs and boot loaders from the settings.
 
-dnsmasq answers only listed machines. Apache serves images and sealed identities read-only, at the server's address.
-Pure. Source: exports(5), dnsmasq(8), https://httpd.apache.org/docs/2.4/mod/directives.html
+dnsmasq answers only listed machines. Apache serves images to all, and each sealed identity only to its node.
+Pure. Source: https://ipxe.org/howto/dhcpd, exports(5), dnsmasq(8), https://httpd.apache.org/docs/2.4/mod/directives.html
 """
 
 from collections.abc import Mapping
@@ -15,6 +15,7 @@ from standfast.boot.site.settings import RootMode, Site, list_dns_names
 
 MODULES = "/usr/lib/apache2/modules"
 PXELINUX = "pxelinux.0"
+IDENTITIES = "identity"  # below the HTTP root
 SHIM = f"{GRUB}/shimx64.efi"
 
 
@@ -55,9 +56,15 @@ def render_dnsmasq_conf(site: Site, additions: str) -> str:
         "dhcp-match=set:efi64,option:client-arch,9",
         # Nothing for 16, UEFI that boots by HTTP: Debian's signed GRUB cannot go on by HTTP, and would wait for a person.
         "dhcp-userclass=set:ipxe,iPXE",
-        f"dhcp-boot=tag:bios,tag:!ipxe,{PXELINUX}",
-        f"dhcp-boot=tag:efi64,tag:!ipxe,{SHIM}",
-        f"dhcp-boot=tag:ipxe,{site.url}/{IPXE_FIRST}",
+        # Some builds of iPXE cannot load Linux by HTTP. They get the boot loader of their firmware.
+        "dhcp-match=set:has-http,175,19",
+        "dhcp-match=set:has-bzimage,175,24",
+        "dhcp-match=set:has-efi,175,36",
+        "tag-if=set:script,tag:ipxe,tag:has-http,tag:bios,tag:has-bzimage",
+        "tag-if=set:script,tag:ipxe,tag:has-http,tag:efi64,tag:has-efi",
+        f"dhcp-boot=tag:bios,tag:!script,{PXELINUX}",
+        f"dhcp-boot=tag:efi64,tag:!script,{SHIM}",
+        f"dhcp-boot=tag:script,{site.url}/{IPXE_FIRST}",
         "dhcp-option=tag:ipxe,encap:175,176,1b",  # else iPXE waits 3 s for a second server
     ]
     return "\n".join(lines) + "\n"
@@ -86,9 +93,22 @@ DocumentRoot {site.www}
 <Directory {site.www}>
   Require all granted
 </Directory>
+<Directory {site.www}/{IDENTITIES}>
+  AllowOverride AuthConfig
+  Require all denied
+</Directory>
 TraceEnable Off
 ServerTokens Prod
 """
+
+
+def render_identity_access(site: Site, *, requires_privileged_port: bool) -> str:
+    """Return the .htaccess that gives each identity only to its node. Apache reads it without a restart."""
+    port = " && %{REMOTE_PORT} -lt 1024" if requires_privileged_port else ""
+    return "".join(
+        f"<Files {node.name}>\n  Require expr \"%{{REMOTE_ADDR}} == '{node.address}'{port}\"\n</Files>\n"
+        for node in site.nodes
+    )
 
 
 def render_nfs_exports(site: Site, *, is_exported: bool = False) -> str:
@@ -113,6 +133,7 @@ class ServerPathsAndAccount(Struct, frozen=True, kw_only=True):
     additions: str  # the administrator's own lines for dnsmasq
     exports: str  # the file of the NFS server that is ours
     is_exported: bool = False  # that file is there
+    requires_privileged_port: bool = False  # only root on a node gets its identity
     user: str = "www-data"
     group: str = "www-data"
 
@@ -126,6 +147,9 @@ def render_served_files(
     texts = {
         f"{at.conf_dir}/dnsmasq.conf": render_dnsmasq_conf(site, at.additions),
         f"{at.conf_dir}/apache.conf": render_apache_conf(site, at.run_dir, at.user, at.group),
+        f"{site.www}/{IDENTITIES}/.htaccess": render_identity_access(
+            site, requires_privileged_port=at.requires_privileged_port
+        ),
         **{f"{site.tftp}/{path}": text for path, text in render_tftp_files(site, admissions)},
         **{f"{site.www}/{path}": text for path, text in render_http_files(site, admissions)},
     }

@@ -3,7 +3,7 @@
 Pure.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network
 
@@ -30,6 +30,7 @@ class BootFacts(Struct, frozen=True, kw_only=True):
     missing_key: str = ""  # the file of the cluster's key that cluster.conf names, where it is not there
     loopback_hosts: tuple[str, ...] = ()  # hosts overlays that map a node to a loopback address
     stale: tuple[str, ...] = ()  # nodes with outdated identities
+    unstored: dict[str, list[str]] = {}  # by node: its changed files that its next boot would undo
     unnamed: tuple[str, ...] = ()  # cluster nodes missing from the diskless nodes' /etc/hosts
     unlisted: tuple[str, ...] = ()  # other names that the cluster needs and the nodes' /etc/hosts lacks
     addresses: dict[str, str] = {}  # the entries of that file
@@ -53,6 +54,12 @@ def find_faults(facts: BootFacts) -> Iterator[str]:
         yield f"generated files differ from boot.toml ({facts.differing[0]}, ...): standfast boot apply"
     if facts.stale:
         yield f"{', '.join(facts.stale)} would boot with an older cluster.conf, or older overlays: standfast boot apply"
+    for name, files in facts.unstored.items():
+        if files:
+            yield (
+                f"{name} has changed /{', /'.join(files)}, and its next boot would undo that; make the change in "
+                "/etc/cluster/image.d or /etc/cluster/overlay, then run: standfast boot apply"
+            )
     if facts.behind_s > BEHIND_S_MAX:
         yield (
             f"{site.mirror_of} was last copied {facts.behind_s / 60:.0f} minutes ago, so nodes may get "
@@ -84,6 +91,15 @@ def find_risks(site: Site) -> Iterator[str]:
         yield (
             f"{names}: the root is on this server; while it is down, services hang, and in an adopted root "
             'so do fence agents. root = "ram" avoids this'
+        )
+
+
+def warn_if_only_network_protects(site: Site, without_secret: Sequence[str]) -> Iterator[str]:
+    """Yield a note on the nodes without a secret, if the network is trusted. On any other network, they are a fault."""
+    if site.trusted_network and without_secret:
+        yield (
+            f"{', '.join(without_secret)}: no secret; trusted_network is set, so keep every other machine out of "
+            f"{site.network}, where it could get the cluster key"
         )
 
 

@@ -7,6 +7,7 @@ Pure.
 
 from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
+from itertools import combinations
 
 from msgspec import Struct
 
@@ -89,9 +90,23 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
     now: float
 
     def find_quorate_status(self) -> tuple[str, Status] | None:
-        """Return a node that has quorum, and its status."""
+        """Return a node that has quorum, and its status. If several do, prefer one whose side runs services."""
         answers = ((name, node.status) for name, node in self.nodes.items())
-        return next(((name, status) for name, status in answers if status and status.quorate), None)
+        quorate = ((name, status) for name, status in answers if status and status.quorate)
+        return max(quorate, key=lambda answer: _count_started_services(answer[1]), default=None)
+
+    def list_separated_pairs(self) -> list[tuple[str, str]]:
+        """Return the pairs of running nodes of which each counts the other as offline."""
+        statuses = {name: node.status for name, node in self.nodes.items() if node.status}
+        offline = {
+            name: {node.name.lower() for node in status.nodes if not node.online}
+            for name, status in statuses.items()
+        }
+        return [
+            (first, second)
+            for first, second in combinations(statuses, 2)
+            if first.lower() in offline[second] and second.lower() in offline[first]
+        ]
 
     def is_in_rollout(self, name: str) -> bool:
         """Whether a running rollout is updating this node, and the node has not failed meanwhile."""
@@ -144,13 +159,18 @@ def summarize_nodes(site: Site, seen: SiteObservation) -> tuple[NodeBoot, ...]:
 
 
 def list_cluster_problems(seen: SiteObservation) -> Iterator[str]:
-    """Yield a description and a remedy for a pending fencing, a stopped rollout, and an inactive configuration."""
+    """Describe a partition, a pending fencing, a stopped rollout and an inactive configuration, each with a remedy."""
+    if pairs := seen.list_separated_pairs():
+        yield (
+            f"These nodes are running, but do not see each other: {'; '.join(map(' and '.join, pairs))}. Check the "
+            f"network between them; for details, see: standfast boot node login {pairs[0][0]} -- standfast status"
+        )
     if (found := seen.find_quorate_status()) is None:
         return
     member, status = found
     if victims := ", ".join(node.name for node in status.nodes if node.victim):
         yield (
-            f"The cluster is waiting to fence {victims}. For the next step, see: "
+            f"{member if pairs else 'The cluster'} is waiting to fence {victims}. For the next step, see: "
             f"standfast boot node login {member} -- standfast status"
         )
     if seen.has_stopped_rollout():
@@ -280,7 +300,15 @@ def _classify_node(name: str, seen: SiteObservation) -> tuple[BootCondition, str
         return BootCondition.STOPPED, "is running, but its cluster daemon is not"
     if not own.status.quorate:
         return BootCondition.NO_QUORUM, "is running, but has no quorum"
+    if unseen := [
+        other for pair in seen.list_separated_pairs() if name in pair for other in pair if other != name
+    ]:
+        return BootCondition.MEMBER, f"has quorum, but does not see {', '.join(unseen)}"
     return BootCondition.MEMBER, STAGES[JOINED]
+
+
+def _count_started_services(status: Status) -> int:
+    return sum(service.state == "started" for service in status.services or ())
 
 
 def _classify_silent_node(name: str, seen: SiteObservation) -> tuple[BootCondition, str]:

@@ -77,6 +77,36 @@ class BootPaths(Struct, frozen=True, kw_only=True):
         return f"{self.state_dir}/decisions.json"
 
     @property
+    def kept_files_dir(self) -> str:
+        """The directory with the files that each node keeps, as it last reported them."""
+        return f"{self.state_dir}/kept"
+
+    @property
+    def applied_overlays_dir(self) -> str:
+        """The directory with an archive of each node's overlay, as of the last command that applied the settings."""
+        return f"{self.state_dir}/overlays"
+
+    @property
+    def applied_conf(self) -> str:
+        """The cluster.conf that the identities contain. The server's own may have an unfinished edit."""
+        return f"{self.identity_digests_dir}/.cluster.conf"
+
+    @property
+    def secret_marks_dir(self) -> str:
+        """The directory with an empty file for each node whose machine has a secret instead of serial numbers."""
+        return f"{self.state_dir}/has-secret"
+
+    @property
+    def peer_key(self) -> str:
+        """The private key by which the nodes log in to each other."""
+        return f"{self.state_dir}/peer-ssh"
+
+    @property
+    def account_ids(self) -> str:
+        """The IDs of all users and groups that an image has ever had."""
+        return f"{self.state_dir}/account-ids.json"
+
+    @property
     def boot_progress_dir(self) -> str:
         """The directory of the nodes' boot progress reports."""
         return f"{self.state_dir}/stages"

@@ -4,7 +4,7 @@ Pure.
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from enum import StrEnum
 from ipaddress import IPv4Address, IPv4Network
 
@@ -56,6 +56,7 @@ class Site(Struct, frozen=True, kw_only=True):
     kernel_options: str = ""
     packages: tuple[str, ...] = ()  # in each image, beside those that a node needs
     modules: tuple[str, ...] = ()  # extra kernel modules for the initramfs
+    trusted_network: bool = False  # machines without a secret are admitted
     mirror_of: str = ""  # the primary boot server; "" on the primary itself
     nodes: tuple[BootNode, ...] = ()
 
@@ -134,10 +135,10 @@ def require_node(site: Site, name: str) -> BootNode:
     return node
 
 
-def find_next_free_address(site: Site) -> str:
+def find_next_free_address(site: Site, reserved: Collection[str] = ()) -> str:
     """Return an address for one more node: the first above those of the nodes, or above .200. Raises ConfError."""
     network = _parse_network(site.network, "network")
-    taken = {site.address, site.router, *site.dns, *(node.address for node in site.nodes)}
+    taken = {site.address, site.router, *site.dns, *reserved, *(node.address for node in site.nodes)}
     hosts = [str(host) for host in network.hosts()] if network.num_addresses <= 65536 else []
     start = 200 if len(hosts) > 220 else 0
     last = max((hosts.index(node.address) + 1 for node in site.nodes if node.address in hosts), default=start)

@@ -48,6 +48,7 @@ class _TopLevelTable(Struct, frozen=True, forbid_unknown_fields=True):
     kernel_options: str = ""
     packages: tuple[str, ...] = ()
     modules: tuple[str, ...] = ()
+    trusted_network: bool = False
     mirror_of: str = ""
     nodes: dict[str, object] = {}
 

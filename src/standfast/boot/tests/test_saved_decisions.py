@@ -50,6 +50,12 @@ def test_copy_says_nothing_about_nodes_or_data() -> None:
     assert [record.name for record in select_boot_records(store)] == ["a #ban:service:web", "a #maintenance"]
 
 
+def test_drills_are_kept_together_with_the_evidence_against_devices() -> None:
+    kinds = [durable_store.DISTRUST, durable_store.DRILLED, durable_store.METHOD_DRILLS]
+    store = tuple(StoredRecord(kind, "1", permanent="x") for kind in kinds)
+    assert [record.kind for record in select_boot_records(store)] == kinds
+
+
 def test_temporary_decision_is_not_stored_and_needs_no_receipt() -> None:
     records = select_boot_records((StoredRecord(SERVICE, "service:web", temporary="disabled"),))
     assert (records[0].value, make_decisions_receipt(records)) == ("", make_decisions_receipt(()))

@@ -9,6 +9,7 @@ from standfast.operations.daemon_client import DaemonRequestSender, extract_stat
 from standfast.operations.services.move_checks import find_failing_starts
 from standfast.operations.services.standby import fetch_shutdown_blockers
 from standfast.wire.accepted_loss import Loss
+from standfast.wire.control.fencing import CheckFencing, FenceReport
 from standfast.wire.control.objections import Objection
 from standfast.wire.control.protocol import Answer, DrainNode, Failure, GetStatus, Move, Moves, Status
 from standfast.wire.control.rollout import GetRollout, RolloutCall, RolloutOrder, RolloutStatus
@@ -72,6 +73,13 @@ class ClusterClient:
             for objection in fetch_shutdown_blockers(self._ask, name)
             if not obstacles.may_stop(objection.service, order)
         )
+
+    def find_unfenceable_peer(self, name: str) -> str:
+        """Query the fence devices, and return why this node could not fence a peer, or ""."""
+        report = self._ask(CheckFencing(), timeout_s=None)
+        if not isinstance(report, FenceReport):
+            raise _make_refusal_error(report)
+        return obstacles.describe_unfenceable_peer(report.paths, name, report.members)
 
     def find_failing_start(self, name: str, order: RolloutOrder) -> str:
         """Make the other nodes check this node's services, and return why one would not start again, or ""."""

@@ -7,8 +7,9 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from standfast.conf.instances import get_configured_name, is_primary
-from standfast.ids import ServiceName
+from standfast.ids import NodeId, ServiceName
 from standfast.operations.services.selection import SETTLED
+from standfast.wire.control.fencing import PathReport, Proof
 from standfast.wire.control.maintenance import MAINTENANCE_NOTE
 from standfast.wire.control.protocol import Moves, NodeState, NodeStatus, Status
 from standfast.wire.control.replicas import CopyStatus, ReplicaStatus
@@ -74,6 +75,28 @@ def find_health_obstacle(status: Status, standing: RolloutStatus, order: Rollout
             return f"without {name} the cluster would have no quorum: {warning.line}"
         if is_other and warning.check == Check.DISK_FAILURE and warning.node not in order.without:
             return f"{warning.line}, or skip the node: --without {warning.node}"
+    return ""
+
+
+def describe_unfenceable_peer(paths: Collection[PathReport], name: str, members: Collection[NodeId]) -> str:
+    """Return why node `name` could not fence another member by any method, or "".
+
+    A peer that the other nodes cannot fence either is left out, because the fault is then not on this node.
+    """
+
+    def can_fence(by: str, victim: str) -> bool:
+        own = [report.path for report in paths if (report.by, report.victim) == (by, victim)]
+        return bool(
+            {path.method for path in own} - {path.method for path in own if path.proof is Proof.FAILED}
+        )
+
+    for report in paths:
+        victim = report.victim
+        if report.by != name or report.path.victim not in members or report.path.proof is not Proof.FAILED:
+            continue
+        others = {other.by for other in paths if other.victim == victim} - {name, victim}
+        if not can_fence(name, victim) and (not others or any(can_fence(by, victim) for by in others)):
+            return f'it cannot fence {victim} with the device "{report.path.device}": {report.path.text}'
     return ""
 
 

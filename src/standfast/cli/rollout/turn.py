@@ -27,6 +27,7 @@ from standfast.command_line.dispatch import dispatch_command
 from standfast.command_line.operation_plan import describe_move
 from standfast.conf.instances import is_primary
 from standfast.errors import StandfastError, UnreachableError
+from standfast.linux.diskless_node import is_diskless
 from standfast.linux.waiting import pause
 from standfast.this_machine.dlm_state import DlmFiles
 from standfast.wire.control.objections import Objection
@@ -278,6 +279,10 @@ class NodeRolloutRunner:
             return
         if self._has_systemd and self._has_checkpoint and (harm := _describe_new_failures(note)):
             self._stop(rollout, f"the node is unhealthy: {harm}")
+            return
+        # Its new image or overlay may lack an agent or a password, and so would every other node's after its turn.
+        if is_diskless(self._prefix) and (found := self._cluster.find_unfenceable_peer(self._name)):
+            self._stop(rollout, f"{found}; see: standfast fence check")
             return
         moves = self._cluster.drain(self._name, drained=False, plan=True).moves
         self._advance(

@@ -25,9 +25,9 @@ class FenceRaceHistories(Struct, frozen=True):
     is_priority_changing: bool = False  # it was when this node lost its peer, which may have seen another
 
 
-def resume_history(stored: RaceHistory, *, is_diskless: bool) -> FenceRaceHistories:
-    """Return the history of a daemon that starts. A diskless node must assume that a fencing has erased an open race."""
-    return FenceRaceHistories(stored, may_have_lost=is_diskless or stored.tries > 0)
+def resume_history(stored: RaceHistory, *, can_store: bool) -> FenceRaceHistories:
+    """Return the history of a daemon that starts. One that cannot store it must assume that a race was open."""
+    return FenceRaceHistories(stored, may_have_lost=not can_store or stored.tries > 0)
 
 
 def has_just_started(memory: FenceRaceHistories, state: ClusterState, me: NodeId, victim: Victim) -> bool:

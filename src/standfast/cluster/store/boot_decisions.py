@@ -1,7 +1,7 @@
 """The part of the durable store that a boot server keeps for diskless nodes.
 
-A boot server can be arbitrarily out of date, so its copy holds only what operators have decided. Nothing in it says
-where a service may be running, which node is off, or which copy of the data is the newest.
+A boot server can be arbitrarily out of date, so its copy holds only what operators have decided or tested. Nothing in it
+says where a service may be running, which node is off, or which copy of the data is the newest.
 Source: docs/dev/decisions/durable-store.md.
 """
 
@@ -9,9 +9,12 @@ from msgspec import Struct, json
 
 from standfast.cluster.store.durable_store import (
     ATTRIBUTE,
+    DISTRUST,
     DRAIN,
+    DRILLED,
     FREEZE,
     MAINTENANCE,
+    METHOD_DRILLS,
     SERVICE,
     VALUE_BYTES_MAX,
     RecordVersion,
@@ -23,6 +26,9 @@ from standfast.wire.bans import BAN_PREFIX
 from standfast.wire.boot_receipt import make_receipt
 from standfast.wire.checksum import verify_checksum
 from standfast.wire.node_maintenance import MAINTENANCE_ATTRIBUTE
+
+# A drill applies only to the settings that it has tested, and comes with the evidence against the same devices.
+BOOT_KINDS = (SERVICE, FREEZE, DRAIN, MAINTENANCE, METHOD_DRILLS, DRILLED, DISTRUST)
 
 
 class BootDecisions(Struct, frozen=True):
@@ -60,4 +66,4 @@ def _is_operator_decision(record: StoredRecord) -> bool:
     if record.kind == ATTRIBUTE:  # agents may use any other attribute to describe their data
         name = record.name.rpartition(" ")[2]
         return name.startswith(BAN_PREFIX) or name == MAINTENANCE_ATTRIBUTE
-    return record.kind in (SERVICE, FREEZE, DRAIN, MAINTENANCE)
+    return record.kind in BOOT_KINDS

@@ -71,7 +71,7 @@ class Node:
         return self.restart_daemon()
 
     def restart_daemon(self) -> Node:
-        self.memory = resume_history(self.memory.now, is_diskless=self.is_diskless)
+        self.memory = resume_history(self.memory.now, can_store=not self.is_diskless)
         return self._miss_peer(None)
 
     def meet(self, **peer) -> Node:

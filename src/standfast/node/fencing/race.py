@@ -39,6 +39,7 @@ from standfast.errors import StandfastError
 from standfast.fencing import two_node_race
 from standfast.fencing.domain import Victim
 from standfast.ids import NodeId
+from standfast.linux.diskless_node import is_diskless, is_race_history_confirmed
 from standfast.linux.files import read_typed_json, replace_or_overwrite_file
 from standfast.linux.icmp_echo import answers_echo
 from standfast.node.agents.executor import AgentCommand, AgentExecutor
@@ -49,7 +50,6 @@ from standfast.node.fencing.startup_grace import is_node_reachable
 from standfast.node.files.node_paths import NodePaths
 from standfast.resources.ocf_agents import list_ocf_resources
 from standfast.wire.agent_calls import LOOK_AROUND
-from standfast.wire.boot_receipt import RECEIPT_PATH
 from standfast.wire.checksum import encode_with_checksum
 from standfast.wire.client_reachability import BYTES_MAX, LookAround, NetworkProbe
 
@@ -91,8 +91,8 @@ class FenceRaceArbiter:
         self._state = state
         self._addresses = addresses
         self._written = read_race_history(self._file)
-        is_diskless = Path(paths.prefix or "/", RECEIPT_PATH).exists()
-        self._memory = resume_history(self._written, is_diskless=is_diskless)
+        self._prefix = paths.prefix
+        self._memory = resume_history(self._written, can_store=True)
         self._has_peer_answered = (
             False  # since this node started; one lost probe must not get the peer fenced
         )
@@ -210,7 +210,13 @@ class FenceRaceArbiter:
                 if not self._has_peer_answered:
                     self._has_peer_answered = await self._may_be_serving(state, victim, cancel)
             seen = replace(seen, other_may_serve=self._has_peer_answered)
-        return decide_fence_race(state, self._me, record, self._memory, seen)
+        return decide_fence_race(state, self._me, record, self._assess_history(), seen)
+
+    def _assess_history(self) -> FenceRaceHistories:
+        """Return the history for a decision. A diskless node can store it only while a boot server confirms it."""
+        if is_diskless(self._prefix) and not is_race_history_confirmed(self._prefix):
+            return replace(self._memory, may_have_lost=True)
+        return self._memory
 
     async def _may_be_serving(self, state: ClusterState, peer: NodeId, cancel: asyncio.Future[None]) -> bool:
         """Return True if a virtual IP answers, or the peer's machine does and could serve without one."""

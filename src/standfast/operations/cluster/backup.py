@@ -86,6 +86,9 @@ class RestoreCluster(Struct, frozen=True, kw_only=True):
         files = _read_backup(name)
         cluster = load_cluster(f"{name}: cluster.conf", files.conf.encode())
         facts = inspect_cluster(context, cluster, self.without)
+        preflight.refuse_diskless_nodes(
+            facts, "put cluster.conf into /etc/cluster there, and run: standfast boot apply"
+        )
         valid = {node: found for node, found in facts.items() if found.cluster}
         preflight.refuse_problems(preflight.list_foreign_nodes(valid, cluster.name))
         current = context.access.map(facts, lambda node: provisioning.export_files(context, node))

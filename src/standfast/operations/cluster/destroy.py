@@ -40,6 +40,9 @@ class DestroyCluster(Struct, frozen=True, kw_only=True):
             )
             raise UnreachableError("\n".join((*errors.values(), remedy)), code="node-access")
         facts = preflight.inspect_nodes(context, nodes)
+        preflight.refuse_diskless_nodes(
+            facts, 'run "standfast cluster stop", and then there: standfast boot node off NODE'
+        )
         preflight.refuse_problems(
             f'{node}: services keep running in maintenance mode; end it with "standfast cluster maintenance off", after '
             '"standfast cluster start" if the cluster is stopped'

@@ -153,6 +153,15 @@ def refuse_problems(problems: Iterable[str]) -> None:
         )
 
 
+def refuse_diskless_nodes(facts: Facts, remedy: str) -> None:
+    """Raise StandfastError if a node is diskless, because its next boot would undo a change of its cluster.conf or key."""
+    refuse_problems(
+        f"{node}: it is diskless, and gets its files from the boot server; {remedy}"
+        for node, found in facts.items()
+        if found.is_diskless
+    )
+
+
 def refuse_active_predecessor(status: Status, name: str) -> None:
     """Raise StandfastError if an earlier machine with this node name may still run services."""
     node = find_node_status(status, name)

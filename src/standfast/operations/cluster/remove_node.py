@@ -63,6 +63,7 @@ class RemoveNode(Struct, frozen=True, kw_only=True):
         context.reporter.report(f"Connecting to {name}")
         error = context.access.try_connect([name]).get(name, "")
         found = {} if error else preflight.inspect_nodes(context, [name])
+        preflight.refuse_diskless_nodes(found, f"stop it, and run there: standfast boot node remove {name}")
         key_digest = compute_key_digest(running.files.key)
         facts = {n: f for n, f in found.items() if f.has_conf and f.key_digest == key_digest}
         losses: tuple[Loss, ...] = ()

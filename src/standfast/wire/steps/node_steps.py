@@ -241,6 +241,7 @@ class NodeFacts(Struct, frozen=True, kw_only=True):
     key_digest: str = ""
     is_enabled: bool | None = None  # at boot; None without systemd
     is_running: bool = False  # the daemon
+    is_diskless: bool = False
     in_maintenance: bool = False  # according to its own disk
     has_former_alerts: bool = False  # alerts.toml and a key are left, but no cluster.conf
     has_corosync: bool = False  # corosync is running with a configuration that Standfast wrote

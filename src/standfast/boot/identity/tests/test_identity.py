@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from standfast.boot.identity.admission import (
     CallerAddress,
     create_admission_token,
+    describe_exposed_nodes,
     forget_machine,
     read_admission_tokens,
     read_machine_secret,
@@ -19,18 +20,24 @@ from standfast.boot.identity.admission import (
 )
 from standfast.boot.identity.contents import AUTHORIZED_KEYS, OverlayFile
 from standfast.boot.identity.identities import (
+    apply_overlays,
     collect_node_files,
     is_stale,
+    list_unstored_files,
     read_shared_contents,
     write_identities,
 )
 from standfast.boot.identity.overlay import read_overlay_files
 from standfast.boot.identity.sealing import IdentityStatement, encrypt_and_sign_identity
+from standfast.boot.kept_files_sync import FileReportReceiver
+from standfast.boot.settings_store import create_site
 from standfast.boot.site.paths import boot_paths_under
 from standfast.boot.site.settings import BootNode, Site
 from standfast.boot.site_key import make_site_key
 from standfast.boot.tests.known_key import put_site_key
 from standfast.errors import ConfError, RefusedError
+from standfast.linux.diskless_node import make_files_receipt, make_race_receipt
+from standfast.wire.kept_files import RACE_HISTORY, KeptFile, NodeFileReport
 
 pytestmark = [pytest.mark.xdist_group("known_key"), pytest.mark.system]  # made once
 
@@ -69,13 +76,13 @@ def site(paths):
     )
 
 
-def told(paths, token, *, node="vapp1", secret=SECRET, inner=None) -> str:
+def told(paths, token, *, node="vapp1", secret=SECRET, inner=None, kind="kind secret\n") -> str:
     """What the first stage sends: its secret, that only the boot server can read."""
     words = ("openssl", "pkeyutl", "-encrypt", "-pubin", "-inkey", paths.site_public_key)
     options = ("-pkeyopt", "rsa_padding_mode:oaep", "-pkeyopt", "rsa_oaep_md:sha256")
     text = f"{secret} {inner or token}".encode()
     sealed = subprocess.run((*words, *options), input=text, capture_output=True, check=True).stdout
-    return f"node {node}\ntoken {token}\nsecret {base64.b64encode(sealed).decode()}\n"
+    return f"node {node}\ntoken {token}\n{kind}secret {base64.b64encode(sealed).decode()}\n"
 
 
 def opened(site, secret, tmp_path, public_key) -> dict[str, tarfile.TarInfo]:
@@ -99,7 +106,11 @@ def opened(site, secret, tmp_path, public_key) -> dict[str, tarfile.TarInfo]:
     words = ("openssl", "enc", "-d", *cipher, "-pass", f"file:{got / 'secret'}", "-in", got / "sealed")
     plain = subprocess.run(words, capture_output=True, check=True).stdout
     with tarfile.open(fileobj=io.BytesIO(plain), mode="r:gz") as archive:
-        return {member.name: (member.mode, archive.extractfile(member).read()) for member in archive}
+        return {
+            member.name: (member.mode, archive.extractfile(member).read())
+            for member in archive
+            if member.isfile()
+        }
 
 
 def test_an_admitted_machine_opens_its_identity_and_no_other_does(paths, site, tmp_path) -> None:
@@ -220,14 +231,18 @@ def test_members_with_disks_are_known_by_the_boot_server_s_own_hosts(paths, site
     Path(paths.prefix, "etc/hosts").write_text(
         "127.0.1.1 vapp2\n10.1.4.33 VAPP3 # has a disk\n10.9.9.9 vapp1 other\n"
     )
-    hosts = collect_node_files(paths, site, NODE, read_shared_contents(paths))["etc/hosts"].data.decode()
+    hosts = collect_node_files(paths, site, NODE, read_shared_contents(paths, site))[
+        "etc/hosts"
+    ].data.decode()
     assert hosts.splitlines()[-1] == "10.1.4.33 vapp3"
     assert not {"127.0.1.1", "10.9.9.9"} & set(hosts.split())
 
 
 def test_an_identity_is_stale_until_it_is_made_of_today_s_files(paths, site) -> None:
     def stale() -> bool:
-        return is_stale(paths, site, NODE, collect_node_files(paths, site, NODE, read_shared_contents(paths)))
+        return is_stale(
+            paths, site, NODE, collect_node_files(paths, site, NODE, read_shared_contents(paths, site))
+        )
 
     assert not stale()  # its machine is not known, and it has none
     Path(paths.machine_secrets_dir).mkdir(parents=True)
@@ -246,7 +261,7 @@ def test_overlay_keeps_the_boot_server_key_at_boot_and_in_a_push(paths, site, na
     file.parent.mkdir(parents=True)
     file.write_bytes(own)
     file.chmod(0o666)
-    shared = read_shared_contents(paths)
+    shared = read_shared_contents(paths, site)
     expected = OverlayFile(shared.authorized_keys + own, 0o600)
     assert collect_node_files(paths, site, NODE, shared)[AUTHORIZED_KEYS] == expected
     assert read_overlay_files(paths, site, NODE) == {AUTHORIZED_KEYS: expected}
@@ -260,3 +275,123 @@ def test_network_file_in_an_overlay_starts_networkd(paths, site) -> None:
     network, drop_in = read_overlay_files(paths, site, NODE).values()
     assert network.data == b"Address=10.2.0.201/24"
     assert b"Wants=systemd-networkd.service" in drop_in.data
+
+
+def admit(paths, site, **request) -> None:
+    create_admission_token(paths, "vapp1")
+    register_machine_secret(
+        paths, site, CALLER, told(paths, read_admission_tokens(paths)["vapp1"], **request)
+    )
+
+
+@pytest.mark.parametrize(("kind", "cause"), [("kind serial-numbers\n", "it has no secret"), ("", "too old")])
+def test_machine_without_a_secret_is_admitted_only_on_a_trusted_network(paths, site, kind, cause) -> None:
+    with pytest.raises(RefusedError, match=f"{cause}.*trusted_network = true"):
+        admit(paths, site, kind=kind)
+    assert read_machine_secret(paths, "vapp1") == ""
+    admit(paths, trusted := replace(site, trusted_network=True), kind=kind)
+    assert (read_machine_secret(paths, "vapp1"), list(describe_exposed_nodes(paths, trusted))) == (SECRET, [])
+
+
+def test_node_of_an_earlier_release_keeps_booting_and_is_named_until_it_shows_a_secret(paths, site) -> None:
+    Path(paths.machine_secrets_dir).mkdir(parents=True)
+    Path(paths.machine_secrets_dir, "vapp1").write_text(SECRET)
+    admit(paths, site, kind="")
+    assert write_identities(paths, site) == ("vapp1",)
+    assert "Not known to have a secret: vapp1." in "".join(describe_exposed_nodes(paths, site))
+    create_site(paths, site)
+    FileReportReceiver(paths).store_report("vapp1", NodeFileReport(has_secret=True))
+    assert list(describe_exposed_nodes(paths, site)) == []
+
+
+ALERTS = KeptFile("etc/cluster/alerts.toml", b"[[email]]")
+PAIRING = KeptFile("var/lib/standfast/ricci/identity.pem", b"key")
+OPEN_RACE = KeptFile(RACE_HISTORY, b'{"tries":1}')
+
+
+@pytest.fixture
+def receiver(paths, site):
+    create_site(paths, site)
+    admit(paths, site)
+    apply_overlays(paths, site)
+    write_identities(paths, site)
+    return FileReportReceiver(paths)
+
+
+def test_node_gets_its_files_back_and_a_new_node_only_the_shared_ones(
+    paths, site, receiver, tmp_path
+) -> None:
+    foreign = (
+        KeptFile("etc/shadow", b"x"),
+        KeptFile("etc/cluster/../shadow", b"x"),
+        KeptFile("etc/cluster/authkey"),
+    )
+    receiver.store_report("vapp1", NodeFileReport(files=(ALERTS, PAIRING, OPEN_RACE, *foreign)))
+    own = opened(site, SECRET, tmp_path, paths.site_public_key)
+    assert [own[file.path] for file in (ALERTS, PAIRING, OPEN_RACE)] == [
+        (0o600, b"[[email]]"),
+        (0o600, b"key"),
+        (0o600, OPEN_RACE.data),
+    ]
+    assert (own["etc/cluster/authkey"][1], [path for path in own if "shadow" in path]) == (b"k" * 128, [])
+    assert own["etc/cluster/boot-server.files-receipt"][1] == make_files_receipt((ALERTS, PAIRING))
+    other = collect_node_files(paths, site, OTHER, read_shared_contents(paths, site))
+    assert [file.path in other for file in (ALERTS, PAIRING, OPEN_RACE)] == [True, False, False]
+
+
+def test_unfinished_edits_on_the_server_do_not_reach_an_identity(paths, site, receiver, tmp_path) -> None:
+    draft = Path(paths.overlays, "all/etc/motd.template")
+    draft.parent.mkdir(parents=True)
+    draft.write_text("$unfinished")
+    write_identities(paths, site)
+    Path(paths.cluster_conf).write_text("<cluster")
+    receiver.store_report("vapp1", NodeFileReport(files=(ALERTS,)))
+    files = opened(site, SECRET, tmp_path, paths.site_public_key)
+    assert ("etc/motd" in files, ALERTS.path in files, files["etc/cluster/cluster.conf"][1]) == (
+        False,
+        True,
+        CONF.encode(),
+    )
+
+
+def test_overlay_replaces_a_file_of_the_node_and_the_loss_is_named(paths, site, receiver) -> None:
+    file = Path(paths.overlays, "all", ALERTS.path)
+    file.parent.mkdir(parents=True)
+    file.write_text("from the overlay")
+    apply_overlays(paths, site)
+    receiver.store_report("vapp1", NodeFileReport(files=(ALERTS,), unstored=("etc/snmp/snmpd.conf",)))
+    assert (
+        collect_node_files(paths, site, NODE, read_shared_contents(paths, site))[ALERTS.path].data
+        == b"from the overlay"
+    )
+    assert list_unstored_files(paths, site, NODE) == [ALERTS.path, "etc/snmp/snmpd.conf"]
+
+
+def test_race_history_is_not_confirmed_while_the_peer_has_been_running_longer(receiver) -> None:
+    def is_confirmed(node: str) -> bool:
+        return make_race_receipt((OPEN_RACE,)) in receiver.store_report(
+            node, NodeFileReport(files=(OPEN_RACE,))
+        )
+
+    assert (is_confirmed("vapp1"), is_confirmed("vapp2")) == (True, True)  # both have just started
+    receiver.store_report("vapp2", NodeFileReport(has_met_peer=True))
+    assert not is_confirmed("vapp1")
+    receiver.forget_connection("vapp2")
+    assert is_confirmed("vapp1")
+
+
+@pytest.mark.parametrize(("path", "is_sent"), [("etc/cluster/bmc.passwd", True), ("root/secret", False)])
+def test_nodes_get_the_password_file_of_a_fence_device_only_from_etc_cluster(
+    paths, site, path, is_sent
+) -> None:
+    Path(paths.prefix, path).parent.mkdir(exist_ok=True)
+    Path(paths.prefix, path).write_text("secret")
+    fence = '<fence><method name="1"><device name="bmc" ip="10.1.4.111"/></method></fence>'
+    device = (
+        f'<fencedevices><fencedevice name="bmc" agent="fence_ipmilan" passwd_file="/{path}"/></fencedevices>'
+    )
+    conf = CONF.replace('nodeid="1"/>', f'nodeid="1">{fence}</clusternode>').replace(
+        "</cluster>", f"{device}</cluster>"
+    )
+    Path(paths.cluster_conf).write_text(conf)
+    assert (path in collect_node_files(paths, site, NODE, read_shared_contents(paths, site))) == is_sent

@@ -71,8 +71,19 @@ def test_only_a_node_that_may_tell_its_secret_has_the_token() -> None:
 def test_a_node_without_an_image_has_no_file_and_the_first_one_says_why(at) -> None:
     texts = render_served_files(replace(SITE, image=0, nodes=NODES[:1]), at, {})
     assert not [path for path in texts if "52" in path]
-    assert "standfast boot image build" in texts["/tftpboot/pxelinux.cfg/default"]
-    assert "standfast boot image build" in texts["/data/bootserv/boot.ipxe"]
+    assert "standfast boot check" in texts["/tftpboot/pxelinux.cfg/default"]
+    assert "standfast boot check" in texts["/data/bootserv/boot.ipxe"]
+
+
+@pytest.mark.parametrize(
+    ("options", "consoles"),
+    [("quiet", ["tty0", "ttyS0,115200"]), ("console=ttyS1,57600", ["tty0", "ttyS1,57600"])],
+)
+def test_serial_console_in_the_kernel_options_replaces_the_default(options, consoles) -> None:
+    words = build_kernel_command_line(
+        replace(SITE, kernel_options=options), NODES[0], NODES[0].macs[0]
+    ).split()
+    assert [word.removeprefix("console=") for word in words if word.startswith("console=")] == consoles
 
 
 def test_images_stay_exported_for_nodes_that_still_run_from_them(at) -> None:

@@ -285,3 +285,14 @@ def test_node_that_keeps_restarting_is_named_with_the_rollback(images, is_loop):
     assert ("keeps restarting with image 4" in summarize_nodes(SITE, seen)[0].says) == is_loop
     assert ("roll back: standfast boot image use 3" in advise(seen)) == is_loop
     assert ("Reboot them" in advise(seen)) != is_loop
+
+
+def test_members_that_do_not_see_each_other_are_named() -> None:
+    nodes = (replace(PEER, name="vapp1"), replace(PEER, online=False, victim=True))
+    seen = observe(replace(MEMBER, status=replace(STATUS, nodes=nodes)))
+    assert [line.says for line in summarize_nodes(SITE, seen)][:2] == [
+        "has quorum, but does not see vapp2",
+        "has quorum, but does not see vapp1",
+    ]
+    assert "do not see each other: vapp1 and vapp2" in advise(seen)
+    assert "vapp1 is waiting to fence vapp2" in advise(seen)

@@ -79,7 +79,7 @@ class FenceRaces:
 
     def monitor_connectivity(self, machine: Machine, daemon: Daemon) -> None:
         """Track a daemon's contact with its router and its peer until it exits."""
-        machine.memory = resume_history(machine.memory.now, is_diskless=machine.diskless)
+        machine.memory = resume_history(machine.memory.now, can_store=not machine.diskless)
         if self._clients.wires is not None:
             self._poll_connectivity(machine, daemon, was_silent=False)
 

@@ -22,6 +22,7 @@ from standfast.conf.model import Cluster
 from standfast.engine.corosync.corosync_library import CorosyncError
 from standfast.engine.corosync.corosync_settings import read_node_addresses
 from standfast.errors import StandfastError
+from standfast.linux.diskless_node import are_settings_stored
 from standfast.linux.files import read_file
 from standfast.linux.systemd import DAEMON_UNIT
 from standfast.linux.waiting import pause
@@ -101,8 +102,26 @@ def create_probes(*, has_corosync: bool) -> Mapping[Check, Probe]:
         **(corosync if has_corosync else {}),
         Check.RESTART: probe_outdated_processes,
         Check.START_AT_BOOT: probe_start_at_boot,
+        Check.CONFIG_STORAGE: UnstoredFilesProbe(),
         Check.ALERT_DELIVERY: lambda context: read_delivery_failures(paths_under(context.prefix).state_dir),
     }
+
+
+class UnstoredFilesProbe:
+    """Warns if a diskless node has settings that no boot server has stored, in two probes in a row."""
+
+    def __init__(self) -> None:
+        self._was_stored = True
+
+    def __call__(self, context: ProbeContext) -> Iterator[WarningFields]:
+        """Yield the warning, if it is due."""
+        was_stored, self._was_stored = self._was_stored, are_settings_stored(context.prefix)
+        if not (was_stored or self._was_stored):
+            yield WarningFields(
+                "a changed file exists only in RAM on this diskless node: no boot server has confirmed storing it, "
+                "so a reboot would undo the change",
+                "run on the boot server: standfast boot check",
+            )
 
 
 def probe_hosts_file(context: ProbeContext) -> Iterator[WarningFields]:

@@ -1,0 +1,118 @@
+"""Finds the files that a diskless node has written since it booted, and tells whether a boot server has stored them.
+
+The root file system is an overlay, so its upper directory separates them from the image's files. The files that the boot
+server generates or takes from its overlay have the modification time 0.
+"""
+
+import glob
+import os
+import re
+import stat
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+
+from msgspec import json
+
+from standfast.errors import RefusedError
+from standfast.linux.files import read_file
+from standfast.wire.boot_receipt import FILES_RECEIPT_PATH, RACE_RECEIPT_PATH, RECEIPT_PATH, make_receipt
+from standfast.wire.kept_files import KEPT_FILES, RACE_HISTORY, SETTINGS, Keeping, KeptFile
+
+BYTES_MAX = 8 * 1024 * 1024  # of all stored files of a node
+_UPPER_DIRECTORY = "run/standfast-root/changes/upper"  # see boot/image/first_stage.sh
+
+
+def is_diskless(prefix: str) -> bool:
+    """Whether this node has booted from a boot server."""
+    return Path(prefix or "/", RECEIPT_PATH).exists()
+
+
+def refuse_if_diskless(prefix: str, what: str, remedy: str) -> None:
+    """Raise RefusedError on a diskless node, which would lose `what`."""
+    if is_diskless(prefix):
+        raise RefusedError(
+            f"a diskless node would lose {what} at its next boot; {remedy}", code="diskless-node"
+        )
+
+
+def is_from_boot_server(path: Path) -> bool:
+    """Whether a file is as the boot server has generated it, or has taken it from its overlay."""
+    with suppress(OSError):
+        return path.lstat().st_mtime == 0
+    return False
+
+
+def classify_file(path: str) -> Keeping | None:
+    """Return what becomes of a file on a diskless node, or None if it is not listed. `path` is relative to the root."""
+    return next((keeping for pattern, keeping in _compile_patterns() if pattern.match(path)), None)
+
+
+@cache
+def _compile_patterns() -> tuple[tuple[re.Pattern[str], Keeping], ...]:
+    return tuple((re.compile(glob.translate(text, recursive=True)), keeping) for text, keeping in KEPT_FILES)
+
+
+def list_written_files(prefix: str, kinds: Collection[Keeping]) -> dict[str, os.stat_result]:
+    """Return the files and links of these kinds that this node has written, or has got back from its boot server."""
+    root = Path(prefix or "/")
+    upper = root / _UPPER_DIRECTORY if (root / _UPPER_DIRECTORY).is_dir() else root
+    patterns = (pattern for pattern, keeping in KEPT_FILES if keeping in kinds)
+    paths = {path for pattern in patterns for path in glob.iglob(pattern, root_dir=upper, recursive=True)}  # noqa: PTH207 - skips hidden files
+    found = {}
+    for path in sorted(path for path in paths if classify_file(path) in kinds):
+        with suppress(OSError):  # it was removed meanwhile
+            facts = (root / path).lstat()
+            if stat.S_IFMT(facts.st_mode) in {stat.S_IFREG, stat.S_IFLNK} and facts.st_mtime != 0:
+                found[path] = facts
+    return found
+
+
+def read_written_files(prefix: str, written: dict[str, os.stat_result]) -> Iterator[KeptFile]:
+    """Yield the files from `list_written_files`, except for the largest ones if they exceed BYTES_MAX. Raises OSError."""
+    root, total = Path(prefix or "/"), 0
+    for name, facts in sorted(written.items(), key=lambda item: item[1].st_size):
+        if (total := total + facts.st_size) > BYTES_MAX:
+            return
+        path = root / name
+        with suppress(FileNotFoundError):
+            if stat.S_ISLNK(facts.st_mode):
+                yield KeptFile(name, link=str(path.readlink()))
+                continue
+            # After the next boot, the directories will not protect the file.
+            is_public = all(
+                parent.stat().st_mode & stat.S_IXOTH for parent in path.parents[: name.count("/")]
+            )
+            mode = facts.st_mode & (0o777 if is_public else 0o770)
+            yield KeptFile(name, read_file(path, BYTES_MAX), mode, facts.st_uid, facts.st_gid)
+
+
+def make_files_receipt(files: Iterable[KeptFile]) -> bytes:
+    """Return the line with which a boot server confirms the settings among these files."""
+    settings = (file for file in files if classify_file(file.path) in SETTINGS)
+    return make_receipt(json.encode(sorted(settings, key=lambda file: file.path)))
+
+
+def make_race_receipt(files: Iterable[KeptFile]) -> bytes:
+    """Return the line with which a boot server confirms the fence race history among these files."""
+    return make_receipt(b"race " + b"".join(file.data for file in files if file.path == RACE_HISTORY))
+
+
+def are_settings_stored(prefix: str) -> bool:
+    """Whether the settings in this node's files would survive a reboot. Raises OSError."""
+    receipt = Path(prefix or "/", FILES_RECEIPT_PATH)
+    if not receipt.exists():
+        return True
+    written = list_written_files(prefix, SETTINGS)
+    files = list(read_written_files(prefix, written))
+    return len(files) == len(written) and read_file(receipt) == make_files_receipt(files)
+
+
+def is_race_history_confirmed(prefix: str) -> bool:
+    """Whether a boot server has stored this node's fence race history, and sees no peer that has been running longer."""
+    root = Path(prefix or "/")
+    with suppress(OSError):
+        history = KeptFile(RACE_HISTORY, read_file(root / RACE_HISTORY))
+        return read_file(root / RACE_RECEIPT_PATH) == make_race_receipt((history,))
+    return False
