@@ -38,6 +38,11 @@ jobs:
       - uses: actions/setup-node@v7
         with:
           node-version: 26
+      - uses: actions/cache@v5 # the Debian layer of the diskless image; a build replaces it when a package has changed
+        with:
+          path: ~/.cache/standfast/image-parts
+          key: image-parts-${{ inputs.image }}-${{ hashFiles('src/standfast/boot/image/**', 'requirements.lock') }}
+          restore-keys: image-parts-${{ inputs.image }}-
       - name: Take ownership of the checkout # otherwise Git refuses it, and ./run builds elsewhere
         run: chown root:root .
       - run: ${{ inputs.command }}

@@ -16,12 +16,14 @@ from contextlib import contextmanager
 from pathlib import Path
 from threading import Event
 
+from tests.boot.diskless_site import open_diskless_site
 from tests.corosync import booted, lone_node
 from tests.fencing.ordinary_site import find_missing_packages
 from tests.simulation.breakages import SOURCE, Breakage, breakages, broken_tree
 from tests.torture.breakages import TORTURE_BREAKAGES
 from tests.torture.commands.strikes import STRIKES
 from tests.torture.commands.trial import PARTS
+from tests.torture.diskless.trial import DisklessTrial, run_diskless_rounds
 from tests.torture.hosts.impairment import FAULTS
 from tests.torture.judge import Violation
 from tests.torture.postgresql.workload import find_bindir
@@ -44,6 +46,7 @@ MODES = {
     "services": "use scripts and processes; this is the default workload",
     "clones": "use clones, primaries, constraints and node attributes",
     "commands": "run the administration commands, compare their plans with what happens, and disturb them",
+    "diskless": "boot container nodes from a boot server; reboot, roll out, partition and switch off both",
     "disks": "use fence disks and a quorum disk, and make them fail or hang",
     "endpoints": "keep a running web server from serving, and compare the status with what a client gets",
     "hosts": "impair the disk, processes, network or clock of one node, and check that no other node suffers",
@@ -80,7 +83,9 @@ class Campaign:
                 again += "".join(f" --{one}" for one in self._options.modes)
                 again += "".join(f" --only {one}" for one in self._options.only)
                 again += f' --plant "{self._options.plant.name}"' if self._options.plant else ""
-                _print_lines(f"seed {seed}: FAILED", *violation.__notes__, f"To repeat: {again}")
+                _print_lines(
+                    f"seed {seed}: FAILED", *getattr(violation, "__notes__", ()), f"To repeat: {again}"
+                )
             except Interrupted:
                 return
             except Exception as error:  # noqa: BLE001 - the other jobs continue
@@ -97,6 +102,12 @@ class Campaign:
                 _print_lines(f"seed {seed}: {line}")
 
         modes = self._options.modes
+        if "diskless" in modes:
+            with open_diskless_site(2 + seed % 2) as site:
+                trial = DisklessTrial(site, seed, self._counts, echo)
+                run_diskless_rounds(trial, self._options.rounds, self._deadline, self.interrupt)
+            _print_lines(f"seed {seed}: passed")
+            return
         variant = Variant.from_seed(seed, *modes)
         _print_lines(f"seed {seed}: {variant}")
         console = not (
@@ -111,6 +122,9 @@ class Campaign:
 
     def describe_progress(self) -> str:
         counts, modes = self._counts, self._options.modes
+        if "diskless" in modes:
+            results = ", ".join(f"{name}: {count}" for name, count in sorted(counts.items()))
+            return f"{(time.monotonic() - self._began) / 60:.1f} min: {results}; {len(self.violations)} violations"
         results = (
             f"{counts['acknowledged']} acknowledged commands ({counts['update']} updates),"
             f" {counts['launch'] + counts['begin-start']} server starts"
@@ -250,6 +264,8 @@ def _parse_options() -> argparse.Namespace:
     add("--plant", type=_find_breakage, metavar="NAME", help="run with this bug of breakages.toml")
     add("--verbose", action="store_true", help="print the sequence as it happens")
     options = parser.parse_args()
+    if "diskless" in options.modes and (len(options.modes) > 1 or options.plant):
+        parser.error("--diskless does not combine with another mode or with --plant")
     if "site" in options.modes and (others := sorted(set(options.modes) - {"site", "services", "watchdogs"})):
         parser.error(f"--site does not apply to --{others[0]}")
     for part in options.only:
