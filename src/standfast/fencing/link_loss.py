@@ -67,9 +67,11 @@ def find_overdue_lease_ms(cluster: Cluster, nodeid: NodeId) -> int | None:
 def choose_withdrawal_percent(cluster: Cluster, nodeid: NodeId, age_ms: int) -> int:
     """Return the loss from which a node withdraws. It is lower once half of the time to save the leases has passed."""
     plan, overdue_ms = find_plan(cluster, nodeid), find_overdue_lease_ms(cluster, nodeid)
-    if plan is None or overdue_ms is None or 2 * age_ms < overdue_ms + _compute_latest_test_ms(cluster, plan):
+    if plan is None or overdue_ms is None:
         return WITHDRAWAL_PERCENT
-    return LATE_WITHDRAWAL_PERCENT
+    # The decision of a quorum device can take all of that time.
+    is_late = bool(plan.witness_lag_ms) or 2 * age_ms >= overdue_ms + _compute_latest_test_ms(cluster, plan)
+    return LATE_WITHDRAWAL_PERCENT if is_late else WITHDRAWAL_PERCENT
 
 
 def is_link_at_fault(cluster: Cluster, nodeid: NodeId, probes: Probes, limit_percent: int) -> bool | None:

@@ -91,6 +91,12 @@ def test_light_loss_is_blamed_only_if_the_ring_stays_stalled(age_ms: int, verdic
     assert is_link_at_fault(cluster, 1, {2: CLEAN, 3: light}, percent) is False
 
 
+def test_light_loss_is_blamed_at_once_if_a_quorum_server_must_decide_afterwards() -> None:
+    cluster, light = make_cluster(2, SERVER), [LOST, *CLEAN[:4]] * 40
+    percent = choose_withdrawal_percent(cluster, 2, find_overdue_lease_ms(cluster, 2))
+    assert is_link_at_fault(cluster, 2, {1: light, WITNESS: light}, percent)
+
+
 def test_link_that_flaps_or_was_repaired_has_no_steady_loss() -> None:
     assert is_loss_steady(LOSSY)
     assert not is_loss_steady(LOSSY + CLEAN[:20] + LOSSY)
