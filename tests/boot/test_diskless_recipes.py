@@ -1,6 +1,6 @@
 """The manual's recipes on three diskless nodes: each still holds after all nodes have lost power, or names another way.
 
-The tests run in order on one cluster: on container nodes in the tier `long`, and on emulated machines in `machines`.
+The tests run in order on one cluster of container nodes. tests/machines/test_recipes_by_pxe.py emulates the nodes.
 """
 
 import json
@@ -11,6 +11,7 @@ from tests.boot.diskless_site import OVERLAY, open_diskless_site
 
 pytestmark = [
     pytest.mark.lab,
+    pytest.mark.long,
     pytest.mark.timeout(7200),
     pytest.mark.skipif(bool(reason_against()), reason=reason_against()),
 ]
@@ -84,15 +85,14 @@ RECIPES = {  # by page: a script for vapp1, a query, and what the answer contain
 }
 
 
-@pytest.fixture(
-    scope="module",
-    params=[
-        pytest.param(True, marks=pytest.mark.long, id="containers"),
-        pytest.param(False, marks=pytest.mark.machines, id="emulated"),
-    ],
-)
-def site(request):
-    with open_diskless_site(3, containers=request.param) as site:
+@pytest.fixture(scope="module")
+def containers() -> bool:
+    return True
+
+
+@pytest.fixture(scope="module")
+def site(containers):
+    with open_diskless_site(3, containers=containers) as site:
         yield site
 
 

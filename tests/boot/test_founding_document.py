@@ -1,6 +1,6 @@
 """The founding document's commands as typed, on diskless nodes: manual fencing, a changing node list, and VMware.
 
-The tests run in order on one cluster: on container nodes in the tier `long`, and on emulated machines in `machines`.
+The tests run in order on one cluster of container nodes. tests/machines/test_founding_document_by_pxe.py emulates the nodes.
 """
 
 import shutil
@@ -16,6 +16,7 @@ from standfast.devtools.emulated.boot_site import BOOT_S, CONF, TOKEN_MS, add_se
 
 pytestmark = [
     pytest.mark.lab,
+    pytest.mark.long,
     pytest.mark.timeout(7200),
     pytest.mark.skipif(bool(reason_against()), reason=reason_against()),
 ]
@@ -31,15 +32,14 @@ SLOW_MACHINES = (
 START = "service cman start; service rgmanager start"
 
 
-@pytest.fixture(
-    scope="module",
-    params=[
-        pytest.param(True, marks=pytest.mark.long, id="containers"),
-        pytest.param(False, marks=pytest.mark.machines, id="emulated"),
-    ],
-)
-def site(request):
-    with open_diskless_site(0, containers=request.param) as site:
+@pytest.fixture(scope="module")
+def containers() -> bool:
+    return True
+
+
+@pytest.fixture(scope="module")
+def site(containers):
+    with open_diskless_site(0, containers=containers) as site:
         site.lab.site.write_server_file(f"{OVERLAY}/var/www/html/index.html.template", "Hello from $node\n")
         site.run("core", CREATE + SLOW_MACHINES)
         boot(site, "vapp1", "vapp2")
