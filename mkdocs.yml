@@ -47,6 +47,7 @@ nav:
       - workloads/virtual-ip.md
       - workloads/routed-networks.md
       - workloads/load-balancing.md
+      - workloads/directories.md
       - workloads/servers.md
       - workloads/postgresql.md
       - workloads/postgresql-backups.md

@@ -19,6 +19,7 @@ from standfast.cluster import proposal as cluster_proposal
 from standfast.cluster.attributes.facts import AttributesWritten, apply_attribute_writes
 from standfast.cluster.config import activation, staging
 from standfast.cluster.direct_requests import DIRECT_REQUESTS
+from standfast.cluster.directories.records import DirectoriesReported
 from standfast.cluster.fencing.distrusted_devices import apply_check_report, record_device_evidence
 from standfast.cluster.fencing.drill_quorum import explain_quorum_loss_by_drill
 from standfast.cluster.fencing.method_drills import record_drill_result
@@ -172,6 +173,8 @@ def apply_observation(state: ClusterState, observation: entries.Observation, sen
         return apply_replica_report(state, fact, sender)
     if isinstance(fact, ReadinessReported):
         return apply_readiness_report(state, fact, member)
+    if isinstance(fact, DirectoriesReported):
+        return membership.replace_member(state, replace(member, directories=fact.reports))
     if isinstance(fact, entries.StuckStopsReported):
         return membership.replace_member(state, replace(member, stuck_stops=fact.services))
     if isinstance(fact, Survey):

@@ -7,6 +7,7 @@ import msgspec
 from msgspec import Struct
 
 from standfast.cluster.attributes.facts import AttributesWritten
+from standfast.cluster.directories.records import DirectoriesReported
 from standfast.cluster.health_entries import EndpointsReported, HealthReported, LinksAndMountsReported
 from standfast.cluster.locks.facts import LockFact
 from standfast.cluster.locks.table import LockMessage
@@ -234,6 +235,7 @@ Fact = (
     | BarrierFact
     | AttributesWritten
     | ReplicaReported
+    | DirectoriesReported
     | Survey
     | ReadinessReported
     | RequestWithdrawn

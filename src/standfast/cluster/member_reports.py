@@ -1,5 +1,6 @@
 """The part of `reconcile` that keeps a member's record in step with what its node observes."""
 
+from standfast.cluster.directories.records import DirectoriesReported
 from standfast.cluster.entry import (
     DlmUseReported,
     ManagerReported,
@@ -26,6 +27,8 @@ def reconcile_member_record(step: Reconciliation) -> None:
         changes = build_readiness_report(member.readiness, results)
         if changes.changed or changes.removed or member.awaits_readiness:
             step.facts.append(changes)
+    if own_work.directories != member.directories:
+        step.facts.insert(0, DirectoriesReported(own_work.directories))  # before the end of a stop
     if own_work.manager_stopped != member.manager_stopped:
         step.facts.append(ManagerReported(stopped=own_work.manager_stopped))
     if own_work.dlm is not None:

@@ -10,6 +10,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from standfast.cluster import participant_effects as effects
+from standfast.cluster.directories.records import CopyReport
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.participant_effects import Task
@@ -94,6 +95,7 @@ class NodeWork(Struct, frozen=True, kw_only=True):
     manager_stopped: bool = False
     readiness: tuple[ServiceResult, ...] | None = None  # None: not checked yet
     awaits_readiness: bool = False  # as in Member
+    directories: tuple[CopyReport, ...] = ()
     dlm: DlmPhase | None = None  # None: this daemon has not dealt with the lock manager
     endpoints: dict[ServiceName, EndpointResults] = {}
     armed_plans: tuple[str, ...] = ()  # digests of the self-fencing plans that the watcher enforces

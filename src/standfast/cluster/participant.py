@@ -15,6 +15,7 @@ from standfast.cluster import participant_events as events
 from standfast.cluster.attributes.write_queue import WriteQueue, enqueue_write, report_pending_writes
 from standfast.cluster.config import startup_offer
 from standfast.cluster.config.startup_offer import OFFER_RETRY_MS
+from standfast.cluster.directories.records import DirectoriesReported
 from standfast.cluster.entry import Barrier, Entry, Observation, encode_entry_key
 from standfast.cluster.explanation import state_change_text
 from standfast.cluster.leave_delay import update_leave_deadline
@@ -267,6 +268,8 @@ def _dispatch_event(
             return replace(node, attribute_queue=enqueue_write(node.attribute_queue, node.session, event)), []
         case ReplicaReported():
             return replace(node, replica_reports=node.replica_reports | {event.service: event}), []
+        case DirectoriesReported(reports=reports):
+            return replace(node, own_work=replace(node.own_work, directories=reports)), []
         case events.NetworkConfirmed():
             session = replace(node.session, connected_view=event.view_id, connected_ms=local_ms)
             return replace(node, session=session), []

@@ -4,6 +4,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from standfast.cluster.directories.records import DirectoriesReported
 from standfast.cluster.entry import Entry
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.maintenance.survey import Survey
@@ -297,6 +298,7 @@ Event = (
     | NetworkConfirmed
     | AttributeSubmitted
     | ReplicaReported
+    | DirectoriesReported
     | EndpointsChecked
     | StallEnded
     | WatchdogArmed

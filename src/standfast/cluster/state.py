@@ -7,6 +7,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from standfast.checksums import compute_checksum
+from standfast.cluster.directories.records import CopyReport, DirectoryState
 from standfast.cluster.health_entries import Remark
 from standfast.cluster.maintenance.survey import Survey
 from standfast.cluster.replicas.replica_set import ReplicaRequest, ReplicaSet
@@ -88,6 +89,7 @@ class Member(Struct, frozen=True, kw_only=True):
     readiness: tuple[ServiceResult, ...] = ()  # whether each configured service would start there
     awaits_readiness: bool = False  # its daemon's first readiness check is due, and failbacks wait for it
     stuck_stops: tuple[ServiceName, ...] = ()  # what it cannot stop of a database with requires="quorum"
+    directories: tuple[CopyReport, ...] = ()
 
 
 class Boot(Struct, frozen=True):
@@ -439,6 +441,7 @@ class ClusterState(Struct, frozen=True, kw_only=True):
     attributes: tuple[NodeAttribute, ...] = ()  # the transient and private ones, by node and name
     notifications: frozendict[ServiceName, NotifyBarrier] = frozendict()  # by clone
     replicas: frozendict[ServiceName, ReplicaSet] = frozendict()  # by clone
+    directories: frozendict[str, DirectoryState] = frozendict()  # by path
 
     @property
     def current_epoch(self) -> Epoch:

@@ -57,6 +57,7 @@ BUILTIN_TRAITS = {
     "bind-mount": _SILENT_STORAGE | Trait.MOUNT,
     "clusterfs": _FILE_SYSTEM | Trait.USES_DEVICE | Trait.NEEDS_DISK | Trait.SHAREABLE,
     "cron": Trait.AUXILIARY,
+    "directory": Trait.PASSIVE,  # not storage: each node has its own copy
     "docker": Trait.SENDS_NO_REQUEST,
     "drbd": _SILENT_STORAGE | Trait.PROVIDES_DEVICE,
     "drbd-replica": _SILENT_STORAGE | Trait.PROVIDES_DEVICE | Trait.REPLICA,

@@ -33,6 +33,7 @@ _ATTRIBUTES: dict[str, _IdentifyingAttributes] = {
     "bind-mount": {"mountpoint": _MOUNTPOINT},
     "clusterfs": {"mountpoint": _MOUNTPOINT, "device": DEVICE},
     "cron": ("command",),
+    "directory": {"path": ("directory", "path")},
     "drbd": {"resource": _DRBD},
     "fs": {"mountpoint": _MOUNTPOINT, "device": DEVICE},
     "ip": {"address": ADDRESS},

@@ -81,7 +81,13 @@ _NAMED = frozenset(
 )
 """Types, in lower case, whose resources are known by their `name`; those of the package resource-agents are, too."""
 
-_KEYS = {"ip": "address", "sapdatabase": "SID", "sapinstance": "InstanceName", "db2": "instance"}
+_KEYS = {
+    "ip": "address",
+    "directory": "path",
+    "sapdatabase": "SID",
+    "sapinstance": "InstanceName",
+    "db2": "instance",
+}
 _REQUIRED = {"script": ("file",)}  # beside the primary one, of the types that our own agents cover
 _TIMES = re.compile(r"(?:[0-9]{1,9}[smhdwy]?)+", re.IGNORECASE)
 _DORMANT = frozenset(path.removeprefix("*/@") for path in UNIMPLEMENTED | OBSOLETE if path.startswith("*/@"))

@@ -39,6 +39,7 @@ from standfast.ledger.split_brain import Overlap, find_overlaps
 from standfast.ledger.storage_periods import StoragePeriod, find_storage_periods
 from standfast.ledger.unknown_time import UNSURE_MS, UnknownPeriod, find_unknown_periods
 from standfast.wire.ledger import (
+    CHANGES_MISSING,
     DAEMON_STARTED,
     EARLY_EXIT,
     ENDPOINT_CHECKED,
@@ -483,13 +484,12 @@ def _build_outage(
 
 
 def _find_write_loss(interruption: Interruption, lines: Sequence[LedgerLine], until_ms: int) -> str:
-    if not is_primary(interruption.service):
-        return ""
     clone = get_configured_name(ServiceName(interruption.service))
+    event = REPLICATION_CHANGED if is_primary(interruption.service) else CHANGES_MISSING
     first = bisect_left(lines, interruption.from_ms, key=attrgetter("at_ms"))
     end = bisect_right(lines, interruption.until_ms or until_ms, key=attrgetter("at_ms"))
     return select_write_loss(
-        line.detail for line in lines[first:end] if (line.event, line.subject) == (REPLICATION_CHANGED, clone)
+        line.detail for line in lines[first:end] if (line.event, line.subject) == (event, clone)
     )
 
 

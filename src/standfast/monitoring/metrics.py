@@ -72,6 +72,7 @@ METRICS = {
     "standfast_resource_serving": "0 if a running resource reports that it serves no client, 1 for any other report",
     "standfast_resource_part_ok": "0 if a part of a resource, such as a real server, has failed",
     "standfast_resource_part_state": "always 1; the state label gives the state of the part",
+    "standfast_directory_lag_seconds": "how far the node's copy of a directory is behind, rounded down to 5 s",
     "standfast_replica_term": "the number of the replicated clone's term, which grows with each promotion",
     "standfast_replica_failover": "1 for what a failover would mean now: safe, lossy or unavailable",
     "standfast_replica_state": "always 1; the state label gives the state of the node's copy",
@@ -212,6 +213,8 @@ def _build_resource_samples(status: Status, cluster: Mapping[str, str]) -> Itera
             for part in state.parts:
                 yield "standfast_resource_part_ok", {**labels, "part": part.name}, not part.has_failed
                 yield "standfast_resource_part_state", {**labels, "part": part.name, "state": part.state}, 1
+                if part.lag_s is not None:
+                    yield "standfast_directory_lag_seconds", {**labels, "node": part.name}, part.lag_s
 
 
 def _build_endpoint_samples(status: Status, cluster: Mapping[str, str]) -> Iterator[Sample]:

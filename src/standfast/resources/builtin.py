@@ -76,6 +76,7 @@ _SERVICE = AgentDeclaration(
         ChildTypeOrdering(type="fs", start=2, stop=8),
         ChildTypeOrdering(type="clusterfs", start=3, stop=7),
         ChildTypeOrdering(type="netfs", start=4, stop=6),
+        ChildTypeOrdering(type="directory", start=4, stop=6),
         ChildTypeOrdering(type="nfsexport", start=5, stop=5),
         ChildTypeOrdering(type="nfsclient", start=6, stop=4),
         ChildTypeOrdering(type="ip", start=7, stop=2),

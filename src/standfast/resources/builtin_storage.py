@@ -3,6 +3,7 @@
 import re
 from collections.abc import Callable, Mapping
 
+from standfast.conf.directories import MAX_LAG_S, describe_unsuitable_path, normalize_path
 from standfast.conf.service_attributes import NO_EFFECT
 from standfast.resources.agent import ChildTypeOrdering, Parameter
 from standfast.resources.declaration import (
@@ -27,6 +28,7 @@ from standfast.resources.value_rules import (
     make_choice_rule,
     make_identity_parameter_rule,
     make_predicate_check,
+    make_seconds_rule,
     require_for_start,
 )
 
@@ -367,5 +369,45 @@ NFSCLIENT = AgentDeclaration(
     },
 )
 
-STORAGE = (FS, CLUSTERFS, NETFS, BIND_MOUNT, DRBD, DRBD_REPLICA, LVM, NFSSERVER, NFSEXPORT, NFSCLIENT)
+
+def _check_directory_path(name: str, text: str, values: Mapping[str, str]) -> str:
+    return PATH(name, text, values) or describe_unsuitable_path(normalize_path(text))
+
+
+DIRECTORY = AgentDeclaration(
+    type="directory",
+    module="storage.directory",
+    shortdesc="A directory whose files are copied to the service's other nodes",
+    parameters=(
+        Parameter("path", "The directory, such as /var/lib/shop", primary=True, unique=True, required=True),
+        Parameter(
+            "max_lag",
+            f"Seconds of changes that a copy may lack, and still take over (default: {MAX_LAG_S})",
+            content="integer",
+            reconfig=True,
+        ),
+    ),
+    actions=declare_actions(0, 0, (0, 10, 20)),
+    maxinstances=1,
+    rules={
+        "path": make_identity_parameter_rule(_check_directory_path),
+        "max_lag": make_seconds_rule(ParameterRole.TUNING, 86400, lowest=10),
+    },
+    program=RequiredProgram("rsync", ("rsync",)),
+    is_overridable=True,
+)
+
+STORAGE = (
+    FS,
+    CLUSTERFS,
+    NETFS,
+    BIND_MOUNT,
+    DIRECTORY,
+    DRBD,
+    DRBD_REPLICA,
+    LVM,
+    NFSSERVER,
+    NFSEXPORT,
+    NFSCLIENT,
+)
 """The agents for file systems, volumes and NFS."""

@@ -9,11 +9,13 @@ from collections.abc import Iterator, Mapping
 
 from msgspec import Struct
 
+from standfast.conf.directories import index_directories
 from standfast.conf.model import Cluster, walk_resources
 from standfast.conf.service_attributes import list_later_attributes_in_use
 from standfast.ids import ServiceName
 from standfast.resources.endpoint import Endpoint
 from standfast.wire.protocol_versions import (
+    DIRECTORIES_SINCE,
     SAFE_DEFAULTS_SINCE,
     STORED_JOBS_SINCE,
 )
@@ -42,6 +44,8 @@ def list_config_features(
         yield ConfigFeature(
             SAFE_DEFAULTS_SINCE, "has a built-in replication check", "give it a command first"
         )
+    if index_directories(config):
+        yield ConfigFeature(DIRECTORIES_SINCE, "has a directory resource")
 
 
 def _has_job_without_path(config: Cluster) -> bool:

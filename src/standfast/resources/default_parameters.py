@@ -5,7 +5,9 @@ They are added to each call and not to the resource tree, so they never look lik
 
 from msgspec.structs import replace
 
-from standfast.resources.resource import ResourceNode
+from standfast.resources.resource import ResourceNode, iter_subtree
+
+COPIED_PATHS = "copied_paths"  # for redis: the paths of its service's directory resources, one on each line
 
 
 def add_default_parameters(node: ResourceNode, service: ResourceNode) -> ResourceNode:
@@ -17,5 +19,8 @@ def add_default_parameters(node: ResourceNode, service: ResourceNode) -> Resourc
     if node.type.lower() == "lvs" and service.get("recovery") == "relocate":
         # Only another node can help a director that reaches no real server.
         defaults["recover"] = "1"
+    if node.type.lower() == "redis":
+        paths = [other.name for other in iter_subtree(service) if other.type.lower() == "directory"]
+        defaults |= {COPIED_PATHS: "\n".join(paths)} if paths else {}
     missing = {name: value for name, value in defaults.items() if not node.get(name)}
     return replace(node, parameters=tuple((dict(node.parameters) | missing).items())) if missing else node

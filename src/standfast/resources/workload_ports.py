@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator, Mapping
 
 from standfast.conf.corosync.ports import Port, Protocol, Sources
+from standfast.conf.directories import DIRECTORY, PORT_OFFSET
 from standfast.conf.model import Cluster, walk_resources
 from standfast.conf.storage import iscsi
 from standfast.resources.agent import is_true
@@ -34,6 +35,8 @@ def list_workload_ports(cluster: Cluster, drbd: Mapping[str, DrbdConfig]) -> tup
     ports = [port for kind, values in _iter_resources(cluster) for port in _iter_resource_ports(kind, values)]
     for name in list_drbd_resources(cluster):
         ports += _build_ports(" ".join(drbd[name].ports) if name in drbd else "", "DRBD replication")
+    if any(kind == DIRECTORY for kind, _ in _iter_resources(cluster)):
+        ports += _build_ports(str(cluster.messaging.port + PORT_OFFSET), "copies of directories")
     ports += _iter_endpoint_ports(cluster)
     unique: dict[tuple[str, Protocol, str | None], Port] = {}
     for port in sorted(ports, key=lambda port: (bool(port.asked_by), port.port)):

@@ -68,6 +68,7 @@ KEPT_FILES: tuple[tuple[str, Keeping], ...] = (
     # Outdated copies of these could vouch for an old state, or for old data.
     (f"{_STATE}/epoch", Keeping.DISCARDED),
     (f"{_STATE}/drbd-replica/*", Keeping.DISCARDED),
+    (f"{_STATE}/directories/**", Keeping.DISCARDED),
     # Logs. A node gets the event log back from its peers, and the boot server has the journal.
     (f"{_STATE}/ledger/**", Keeping.DISCARDED),
     (f"{_STATE}/versions/*", Keeping.DISCARDED),

@@ -59,6 +59,7 @@ ORDERLY_EXITS = (  # stored markers in the `text` of a daemon.ended line; never 
 )
 FOLDED = "failures.folded"  # replaces the events of a service that kept failing for the next `took_ms`
 REPLICATION_CHANGED = "replication.changed"  # after a promotion, its `detail` says whether writes were lost
+CHANGES_MISSING = "directory.behind"  # a copy has taken over without the last pass; the text names the period
 NO_WRITE_LOST = "no acknowledged write was lost"  # a stored marker in that `detail`; never reword it
 CLONE_RESIZED = "clone.resized"  # a new cluster.conf asks for `wanted` copies
 

@@ -260,6 +260,10 @@ class ReasonCode(Enum):
     )
 
     # Constraints
+    COPY_UNUSABLE = "the node's copy of {text}"
+    DIRECTORY_NOT_FORCED = (
+        "the node is not online, or the service may still be running; see: standfast status"
+    )
     BANNED = "{service} is banned from the node"
     NEEDS_ATTRIBUTE = "the service requires {text}, and the node has {current}"
     NEEDS_COLOCATION = "the service must share a node with {service}"

@@ -24,6 +24,7 @@ class ResourcePart(Struct, frozen=True, omit_defaults=True):
     state: str
     detail: str = ""
     has_failed: bool = False
+    lag_s: int | None = None  # of a copy of a directory; only the status has it
 
 
 class ResourceState(Struct, frozen=True, kw_only=True, omit_defaults=True):

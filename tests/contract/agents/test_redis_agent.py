@@ -73,6 +73,14 @@ def read_state(bench: Bench, **parameters: str) -> ResourceState | None:
     return find_resource_state(text)
 
 
+def test_server_in_a_copied_directory_saves_a_snapshot_at_its_stop(bench: Bench) -> None:
+    copied = REDIS | {"copied_paths": "/srv/other\n/mnt"}
+    save_order(bench, 17, **copied)
+    assert shell(bench, "ls /mnt/data") == "dump.rdb\n"
+    start(bench, **copied)
+    assert shell(bench, f"{CLIENT} get order; {CLIENT} config get save") == "17\nsave\n60 1\n"
+
+
 def test_acknowledged_write_survives_a_crash(bench: Bench) -> None:
     start(bench, **REDIS)
     settings = f"{CLIENT} config get appendfsync; {CLIENT} set order 17"

@@ -3,7 +3,7 @@
 They stand in for node/services, which needs an event loop and therefore cannot be copied.
 """
 
-from tests.simulation.explorer.clusters import PRIMARY, list_resources
+from tests.simulation.explorer.clusters import PRIMARY, WEB, list_resources
 from tests.simulation.explorer.machine import ExploredMachine, Fault
 
 from standfast.cluster.maintenance.survey import Survey
@@ -38,7 +38,7 @@ class ResourceAgents(StoryAgents):
         elif isinstance(task, TrackDebugStart):
             machine.truth[task.service] = RUNNING
             self._start_resources(machine, task.service)
-        elif _must_wait(machine, task):
+        elif self._must_wait(machine, task):
             if isinstance(task, StopService):  # an operation cancels the notification in progress
                 self._fail_blocked(machine, lambda blocked: blocked.service == task.service)
             self._tell(f"node {machine.nodeid} cannot run {type(task).__name__} of {task.service}")
@@ -107,9 +107,17 @@ class ResourceAgents(StoryAgents):
 
     def resume_blocked(self, machine: ExploredMachine) -> None:
         """Begin the tasks that no longer have to wait."""
-        for task in [task for task in machine.blocked if not _must_wait(machine, task)]:
+        for task in [task for task in machine.blocked if not self._must_wait(machine, task)]:
             machine.blocked.remove(task)
             (self.manage if isinstance(task, SurveyServices) else self.begin)(machine, task)
+
+    def _must_wait(self, machine: ExploredMachine, task) -> bool:
+        if _must_wait(machine, task):
+            return True
+        copies = self._world.copies
+        return bool(
+            copies and isinstance(task, StartService) and task.service == WEB and not copies.claim(machine)
+        )
 
     def _fail_blocked(self, machine: ExploredMachine, is_selected) -> None:
         for task in [t for t in machine.blocked if not isinstance(t, SurveyServices) and is_selected(t)]:

@@ -23,6 +23,7 @@ DETACH_WORKLOAD = "quorum-replicated-no-device"
 """Like `replicated`, with requires="quorum" for all services. It needs the layout `three`."""
 DB, VIP, WEB = SERVICES = ("service:db", "service:vip", "service:web")
 PRIMARY = "primary:db"
+DIRECTORY = "/srv/web"  # of web, in the workloads of test_directories.py
 MOVABLE_ADDRESS = "192.0.2.4"
 
 
@@ -52,6 +53,8 @@ def build_config(
     if workload.endswith("no-device"):
         fence = device = ""
     web = 'requires="quorum"' if workload in (*QUORUM_WORKLOADS, DETACH_WORKLOAD) and not is_toggled else ""
+    files = f'<directory path="{DIRECTORY}"/>' if "directory" in workload else ""
+    web = 'requires="quorum"' if files and workload.startswith("quorum") else web
     others = 'requires="quorum"' if workload.startswith("quorum") else ""
     db = 'requires="quorum"' if workload.startswith("leader") else others
     nodes = "".join(
@@ -74,7 +77,7 @@ def build_config(
         <service name="vip" {others}>
           <colocate {leader}/><after {leader}/><ip address="192.0.2.2"/>{movable if is_moved else ""}
         </service>
-        <service name="web" {web}><ip address="192.0.2.3"/>{"" if is_moved else movable}</service>
+        <service name="web" {web}>{files}<ip address="192.0.2.3"/>{"" if is_moved else movable}</service>
       </rm></cluster>"""
     loaded = load("cluster.conf", text.encode())
     assert loaded.cluster is not None, loaded.lines

@@ -43,6 +43,8 @@ def compute_fingerprint(world: ExploredWorld) -> bytes:
             contained = [set(machine.log) <= set(other.log) for other in machines]
             parts += [world.database.acknowledged in machine.log, contained, machine.order.wait_for]
             parts.append(machine.stalled_source)
+    if world.copies:
+        parts.append(world.copies.summarize())
     return sha256(msgpack.encode(parts, order="deterministic")).digest()
 
 

@@ -8,6 +8,7 @@ from types import MethodType
 from tests.simulation.explorer.acknowledgements import Acknowledgements
 from tests.simulation.explorer.agents import ResourceAgents
 from tests.simulation.explorer.clusters import DB, PRIMARY, VIP, WEB, WORKLOADS, build_config, list_resources
+from tests.simulation.explorer.copies import Copies, Copy
 from tests.simulation.explorer.database import Database
 from tests.simulation.explorer.leases import Leases
 from tests.simulation.explorer.machine import ExploredMachine, Fault
@@ -61,6 +62,7 @@ class ExploredWorld(StoryWorld):
         }
         self.agents = ResourceAgents(self)
         self.database = Database(self) if "replicated" in workload else None
+        self.copies = Copies(self) if "directory" in workload else None
         self.leases = Leases(self) if layout == "leases" else None
         self.acknowledged = Acknowledgements()
         self.leader = PRIMARY if self.database or WORKLOADS.get(workload) else DB
@@ -104,6 +106,9 @@ class ExploredWorld(StoryWorld):
         states = filter(None, (machine.state for machine in self.machines.values()))
         if any(not victim.attempts for state in states for victim in state.fence.victims):
             self.let_pass(self.cluster.fence_daemon.post_join_delay_s * 1000)
+        if self.copies:
+            self.copies.write()
+            self.settle()
         if self.database:
             self.database.write()
             self.settle()
@@ -182,7 +187,9 @@ class ExploredWorld(StoryWorld):
         return self._side(first.nodeid) == self._side(second.nodeid)
 
     def handle_start(self, machine: ExploredMachine, name: str) -> None:
-        if name == PRIMARY and self.database:
+        if name == WEB and self.copies:
+            self.copies.start(machine)
+        elif name == PRIMARY and self.database:
             self.database.promote(machine)
         elif name == machine.copy and self.database:
             machine.order = ReplicaOrder(node=machine.name)
@@ -191,6 +198,8 @@ class ExploredWorld(StoryWorld):
 
     def handle_stop(self, machine: ExploredMachine, name: str) -> None:
         self.interruptions.append((machine, name))
+        if name == WEB and self.copies:
+            self.copies.stop(machine)
         if machine.daemon.session.quorate is False or machine.daemon.session.evicted:
             self.inquorate.add(machine.nodeid)
         elif self.leases and (state := machine.state):
@@ -230,6 +239,7 @@ class ExploredWorld(StoryWorld):
             self.agents.resume_blocked(machine)
             self.agents.monitor(machine)
             has_new_order = self.database is not None and self.database.replicate(machine)
+        has_new_order |= self.copies is not None and self.copies.poll(machine)
         has_events = bool(machine.waiting)
         self.drain(machine)
         return has_events or has_new_order
@@ -377,6 +387,8 @@ _OBJECTS = {
     ExploredMachine,
     ResourceAgents,
     Database,
+    Copies,
+    Copy,
     Leases,
     Acknowledgements,
     StoryNetwork,

@@ -111,22 +111,17 @@ def plan_storage(
 
 
 def plan_local_data(data: Iterable[str], table: Sequence[Mount]) -> StoragePlan:
-    """Plan a service without a disk of its own. Raises AdoptError unless the nodes share its directories already."""
+    """Plan a `directory` resource for each directory that the nodes do not share already. Raises AdoptError."""
     directories = _select_data_directories(data)
     table = tuple({mount.point: mount for mount in table}.values())
     kinds = {directory: _find_containing_mount(directory, table).kind for directory in directories}
     local = [directory for directory, kind in kinds.items() if kind not in (*_NFS, *_CLUSTER_FILE_SYSTEMS)]
-    if local:
-        raise AdoptError(
-            f"the data in {', '.join(local)} would stay behind; see the steps for a shared disk, by giving only "
-            "--address, or add --disposable"
-        )
     return StoragePlan(
-        elements=(),
+        elements=tuple(ConfElement("directory", {"path": directory}) for directory in local),
         disks=(),
         shared=directories,
         steps=(),
-        notes=tuple(f"Every node must have {path} mounted." for path in directories),
+        notes=tuple(f"Every node must have {path} mounted." for path in directories if path not in local),
     )
 
 

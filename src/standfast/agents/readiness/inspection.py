@@ -7,6 +7,7 @@ import grp
 import hashlib
 import os
 import pwd
+import shlex
 import stat
 from collections.abc import Callable, Hashable
 from pathlib import Path
@@ -46,6 +47,9 @@ _PROGRAM_DIRECTORIES = frozenset(("bin", "sbin", "init.d"))  # any other empty o
 _PREPARING_TYPES = frozenset(("hook", "ExecStartPre", "oneshot"))
 _ARBITRARY_TYPES = _PREPARING_TYPES | {"script", "systemd", "process"}  # their start can create anything
 _SHARED_STORAGE_TYPES = select_builtin_types(Trait.FILE_SYSTEM) | {OCF_FILE_SYSTEM}
+_DATABASE_TYPES = frozenset(
+    ("mariadb", "mysql", "openldap", "postgres-8")
+)  # a copy of their files is not usable
 _SHARED_TYPES = frozenset(
     ("9p", "ceph", "cifs", "gfs2", "lustre", "nfs", "nfs4", "ocfs2", "smb3", "virtiofs")
 )
@@ -351,14 +355,19 @@ class Inspection:
         self.facts.add(NodeFact(FactKind.FILE, name, f"{notice_s} {expiry_s} {_make_printable(key)}"))
 
     def require_data_to_follow(self, path: str) -> None:
-        """Record that the service would serve other data here, unless a directory is shared or disposable."""
+        """Record that the service would serve other data here, unless a directory is shared, copied or disposable."""
         # Nodes below a prefix share the machine's files.
         if not self.service.needs_data or self.batch.request.prefix or self._may_follow(path):
             return
+        choices = (
+            f"copy them with the resource: directory path={shlex.quote(path)}"
+            if self.resource.type.lower() not in _DATABASE_TYPES
+            else "replicate the database"
+        )
         self._add_finding(
             Readiness.NOT_READY,
             f"the data in {path} stay on each node's own disk",
-            "put them on a shared disk or a file server, or give the service the setting local_data=disposable",
+            f"{choices}; or put them on a shared disk; or give the service the setting local_data=disposable",
             FindingKind.LOCAL_DATA,
         )
 
@@ -369,11 +378,12 @@ class Inspection:
             path, self._real_mount_points
         ):
             return True
+        copied = (resource.get("path") for resource in resources if resource.type == "directory")
         shared = (mount.point for mount in self.batch.look_up(list_mounts) if _is_shared_type(mount.kind))
         real = Path(os.path.realpath(path))
         return any(
             real.is_relative_to(place) or Path(place).is_relative_to(real)
-            for place in (*self._real_mount_points, *shared)
+            for place in (*map(os.path.realpath, filter(None, copied)), *self._real_mount_points, *shared)
         )
 
     def record_local_data(self, path: Path, read: Callable[[Path], bytes]) -> None:

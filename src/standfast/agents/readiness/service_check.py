@@ -69,8 +69,8 @@ IDLE_NODE_CHECKS: Mapping[str, Check] = {
 }
 """The checks that the owner leaves to the agents' monitors, except in the plan of an edit."""
 
-TYPES_WITHOUT_CHECK = frozenset(("endpoint", "hook", "service", "systemd"))
-"""The types that need nothing besides their `unit`, or whose failure does not prevent a start."""
+TYPES_WITHOUT_CHECK = frozenset(("directory", "endpoint", "hook", "service", "systemd"))
+"""The types that need nothing besides their `unit`, whose failure does not prevent a start, or that the copier checks."""
 
 
 def check_service(batch: Batch, service: ServiceToCheck) -> ServiceResult:

@@ -44,6 +44,7 @@ from standfast.agents.servers.redis_persistence import AofAccess, Persistence, f
 from standfast.agents.servers.server_process import Command, find_main_pid, has_main_process_ended
 from standfast.agents.servers.unit_environment import build_rlimit_at_least
 from standfast.linux.file_replacement import remove_file
+from standfast.resources.default_parameters import COPIED_PATHS
 from standfast.wire.agent_calls import CHECKS
 from standfast.wire.paths import quote_file_name
 from standfast.wire.resource_state import ResourceState
@@ -56,6 +57,7 @@ _RECORD_S_MAX = 20.0  # how long a stop waits for the data disk before it signal
 _YEAR_S = 31_536_000
 _FULL_BYTES = 1024 * 1024  # with less free space, a restarted server would exit again at once
 _DURABLE_SETTINGS = {"appendonly": "yes", "appendfsync": "always", "no-appendfsync-on-rewrite": "no"}
+_SNAPSHOT_SETTINGS = {"appendonly": "no", "save": "60 1"}  # a save point also makes a stop save
 # Five bytes, which a TLS port reads before closing. Any reply counts, even an authentication error.
 _PING = b"PING\n"
 
@@ -80,7 +82,17 @@ def _choose_settings(env: Mapping[str, str]) -> dict[str, str]:
     """Return the persistence settings that override the configuration file. `redis_options` takes precedence."""
     given = parse_options(_list_options(env))
     explicit = {name: given[name].lower() for name in _DURABLE_SETTINGS if name in given}
+    if _is_in_copied_directory(env):  # an AOF that is copied while it grows would arrive torn
+        return _SNAPSHOT_SETTINGS | explicit
     return explicit if is_false_value(parameter(env, "durable")) else _DURABLE_SETTINGS | explicit
+
+
+def _is_in_copied_directory(env: Mapping[str, str]) -> bool:
+    """Return whether a directory resource of the service copies the server's data. Raises OSError."""
+    paths = parameter(env, COPIED_PATHS).splitlines()
+    return any(
+        _read_persistence(env).directory.resolve().is_relative_to(Path(path).resolve()) for path in paths
+    )
 
 
 def _build_command(env: Mapping[str, str], _out: TextIO) -> Command:
@@ -136,7 +148,7 @@ def _prepare_start(env: Mapping[str, str], out: TextIO) -> Command:
         except OSError as error:
             where = error.filename or "its data directory"
             raise OperationError(Exit.GENERIC, f"cannot use {where}: {error.strerror}") from None
-    options = (word for name, value in settings.items() for word in (f"--{name}", value))
+    options = (word for name, value in settings.items() for word in (f"--{name}", *value.split()))
     return replace(command, words=(*command.words, *options))
 
 

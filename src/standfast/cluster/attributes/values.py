@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 
+from standfast.cluster.directories.ownership import index_unusable_copies
 from standfast.cluster.replicas.availability import assess_standbys, find_stall
 from standfast.cluster.replicas.clone_view import index_replicated_clones
 from standfast.cluster.state import ClusterState
@@ -10,6 +11,7 @@ from standfast.conf.model import Cluster
 from standfast.ids import NodeId
 from standfast.services.clones.promotion_score import make_replica_score_name
 from standfast.services.clones.standby_condition import make_condition_name, make_noread_name, make_stall_name
+from standfast.services.scheduler.bans import make_unusable_copy_name
 from standfast.wire.attributes import AttributeKind, NodeAttribute
 
 PlacementAttributes = Mapping[NodeId, Mapping[str, str]]
@@ -61,6 +63,8 @@ def build_placement_attributes(state: ClusterState, last: PlacementAttributes) -
     for clone, replicated in index_replicated_clones(state.config).items():
         for node in sorted(nodeids.keys() & replicated.settings.noread):
             found.setdefault(nodeids[node], {})[make_noread_name(clone)] = "1"
+    for (service, nodeid), text in index_unusable_copies(state).items():
+        found.setdefault(nodeid, {})[make_unusable_copy_name(service)] = text
     if found == last:
         return last
     return {nodeid: last[nodeid] if last.get(nodeid) == new else new for nodeid, new in found.items()}

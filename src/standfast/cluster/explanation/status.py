@@ -14,6 +14,7 @@ from standfast.cluster.explanation.cman_status import (
     build_quorum_status,
     compute_cluster_id,
 )
+from standfast.cluster.explanation.directory_status import list_directory_states
 from standfast.cluster.explanation.fence_status import build_fence_report
 from standfast.cluster.explanation.full_stop_status import describe_full_stop
 from standfast.cluster.explanation.override_status import list_override_problems
@@ -241,15 +242,16 @@ def _build_unexplained_status(record: ServiceRecord, state: ClusterState) -> Ser
 
 def _list_resource_states(record: ServiceRecord, state: ClusterState) -> tuple[ResourceState, ...]:
     """Return what the owner's agents report. While no monitor runs, their last reports prove nothing."""
+    copies = tuple(list_directory_states(state, record.name))
     owner = None if record.owner is None else state.member(record.owner)
     if owner is None or record.frozen or state.maintenance is not None:
-        return ()
+        return copies
     reports = (
         replace(report, disks=None)
         for report in owner.resources
         if report.service == record.name and report.resource != WHOLE_SERVICE
     )
-    return tuple(report for report in reports if report.summary or report.parts or report.problem)
+    return (*(report for report in reports if report.summary or report.parts or report.problem), *copies)
 
 
 def _find_interruption(record: ServiceRecord, state: ClusterState) -> Cause | None:

@@ -100,6 +100,7 @@ class DryRunCluster:
 
         With `assumes_scores`, a copy that starts without a promotion score becomes eligible.
         """
+        state = _assume_last_passes(state)
         self._assumes_scores = assumes_scores
         self._score_attributes = index_score_attributes(state.config.rm) if assumes_scores else {}
         self._decisions_max = decisions_max
@@ -369,6 +370,17 @@ def _is_online(member: Member) -> bool:
     return member.status is MemberStatus.ONLINE
 
 
+def _assume_last_passes(state: ClusterState) -> ClusterState:
+    """Return the state in which the owner of each directory can bring its followers up to date at a stop."""
+    if not state.directories:
+        return state
+    members = (
+        replace(member, directories=tuple(replace(r, complete=r.followers) for r in member.directories))
+        for member in state.members
+    )
+    return replace(state, members=tuple(members))
+
+
 def _derive_node_work(state: ClusterState, member: Member) -> NodeWork:
     """Derive a node's local work from the state, assuming that its started services run and its files are written.
 
@@ -396,6 +408,7 @@ def _derive_node_work(state: ClusterState, member: Member) -> NodeWork:
         disk_version=state.config.config_version,
         epoch_kept=state.current_epoch,
         manager_stopped=member.manager_stopped,
+        directories=member.directories,
         endpoints={name: results for name, results in member.endpoints.items() if is_copy(name)},
     )
     return node_work.mark_services_probed(

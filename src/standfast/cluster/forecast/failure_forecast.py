@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Iterator
 
 from msgspec.structs import replace
 
+from standfast.cluster.explanation.directory_status import list_possible_losses
 from standfast.cluster.explanation.service_reason import explain_service_state
 from standfast.cluster.fencing.fence_deferral import would_defer_fencing
 from standfast.cluster.fencing.fence_race import compute_head_start_ms
@@ -169,6 +170,7 @@ def _forecast_node_loss(
         _fail_unready_starts(state, _list_service_outcomes(first, dry_run, lost, fence_forecast, missed_ms))
     )
     probe = _describe_power_probe(state, lost, left, missed_ms) if outcomes and not is_link_failure else ""
+    notes += list_possible_losses(state, name)
     head_start_ms = _forecast_head_start_ms(state, lost, left[0]) if state.config.two_node else 0
     if head_start_ms and outcomes and fence_forecast.ms is not None and is_node_fencing_required(state, lost):
         notes.append(

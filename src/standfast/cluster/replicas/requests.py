@@ -2,6 +2,7 @@
 
 from msgspec.structs import replace
 
+from standfast.cluster.directories.ownership import force_owner
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.deposed_primaries import list_unfenced_primaries
 from standfast.cluster.replicas.promotion_rule import has_final_position, join_nodes
@@ -25,6 +26,8 @@ from standfast.wire.replica_agent import ReplicaState
 def apply_replica_request(state: ClusterState, request: ReplicaRequest) -> ClusterState:
     """Carry out or refuse a request that has just been queued. A force stays pending until its promotion begins."""
     change, name = request.change, ServiceName(request.change.service)
+    if state.directories and name not in state.replicas and change.action is ReplicaAction.FORCE:
+        return force_owner(state, request.id, change)
     if refusal := _find_refusal(state, change):
         return finish_request(state, request.id, Code.FAIL, text=refusal)
     replicas, copy = state.replicas[name], DataCopy(change.node, change.data_id)

@@ -6,6 +6,7 @@ from typing import assert_never
 from msgspec.structs import replace
 
 from standfast.cluster import apply as folding
+from standfast.cluster.directories.ownership import update_directories
 from standfast.cluster.entry import (
     Barrier,
     Decision,
@@ -274,7 +275,7 @@ def _apply_entry(session: Session, sender: NodeId, entry: Entry, local_ms: int) 
             folded = folding.enqueue_operator_request(state, entry)
         case _:
             return session
-    return _commit_state(session, update_replica_sets(record_changes(state, folded)))
+    return _commit_state(session, update_directories(update_replica_sets(record_changes(state, folded))))
 
 
 def _admit_joiners(session: Session, snapshot: Snapshot, local_ms: int) -> Session:
@@ -282,7 +283,7 @@ def _admit_joiners(session: Session, snapshot: Snapshot, local_ms: int) -> Sessi
     assert session.view is not None
     folded = folding.admit_snapshot_joiners(session.state, snapshot)
     folded = merge_joiner_stores(record_changes(session.state, folded), snapshot.joiners)
-    folded = update_replica_sets(folded, snapshot.joiners)
+    folded = update_directories(update_replica_sets(folded, snapshot.joiners))
     joined = {j.nodeid for j in snapshot.joiners if j.nodeid in session.view.members}
     synced = tuple(sorted({*session.synced, *joined}))
     return _commit_state(replace(session, synced=synced, anchor_ms=local_ms), folded)

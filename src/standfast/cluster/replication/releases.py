@@ -27,6 +27,9 @@ FIELDS_SINCE: dict[str, int] = {
     "ServiceToCheck.needs_data": 8,
     "Objection.is_sole_copy": 8,
     "Cut.method": 8,
+    "ClusterState.directories": 8,
+    "Member.directories": 8,
+    "ResourcePart.lag_s": 8,
     "FenceDaemon.forbids_power_probe": 8,
     "CutRequest.method": 8,
     "FencedRequest.drill_result": 8,
@@ -42,6 +45,8 @@ KINDS_SINCE: dict[str, int] = {
     "restart-resource": 8,
     "JobRequest": 8,
     "DrillResult": 8,
+    **dict.fromkeys(("DirectoriesReported", "DirectoryRecord", "DirectoryState", "CopyReport"), 8),
+    **dict.fromkeys(("CopyLink", "CopyPhase", "SetAside"), 8),
 }
 """The version that added a record type, an enumeration or one of its values ("ServiceState.paused").
 

@@ -11,6 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from standfast.cluster.attributes.values import build_placement_attributes
+from standfast.cluster.directories.ownership import index_older_copies
 from standfast.cluster.impairment import find_epoch_obstacle, index_agent_shortages, index_impairments
 from standfast.cluster.maintenance.freeze_requests import list_scheduler_requests
 from standfast.cluster.modes import is_cluster_stopping
@@ -85,7 +86,8 @@ def update_context_cache(
     state: ClusterState, now_ms: int, last: SchedulerContextCache | None = None
 ) -> SchedulerContextCache:
     """Return the input of service policy, updating `last` incrementally if the configuration is unchanged."""
-    sources = state.store, state.attributes, state.replicas
+    # The refusals for directories depend on much more, so they are derived again for as long as there are any.
+    sources = None if state.directories else (state.store, state.attributes, state.replicas)
     if last is None or last.config is not state.config:
         return SchedulerContextCache(
             state.config,
@@ -94,7 +96,7 @@ def update_context_cache(
         )
     before = last.situation
     placement = before.placement
-    if sources != last.attribute_sources:
+    if sources is None or sources != last.attribute_sources:
         placement = replace(placement, attributes=build_placement_attributes(state, placement.attributes))
     return SchedulerContextCache(
         state.config,
@@ -171,6 +173,8 @@ def _build_base_context(state: ClusterState, now_ms: int, context: PlacementCont
     obstacles = index_obstacles(state)
     if unserving := index_unserving_copies(state):
         obstacles = {**obstacles, **index_stale_secondaries(state)}
+    for name, older in index_older_copies(state).items():
+        obstacles = {**obstacles, name: {**older, **obstacles.get(name, {})}}
     return SchedulerContext(
         placement=replace(
             context,

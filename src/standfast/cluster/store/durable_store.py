@@ -65,6 +65,7 @@ MAINTENANCE = "maintenance"  # JSON of wire.maintenance.Maintenance
 NODE = "node"  # by node name: JSON of stored_nodes.StoredNode
 RENAME = "rename"  # by the old name of a service: its new name, until the old one is gone
 REPLICATION = "replication"  # by clone: JSON of its ReplicationRecord
+DIRECTORY = "directory"  # by path: JSON of its DirectoryRecord
 UNVERIFIED = "unverified"  # by "CLONE NODEID": YES if that node may once have had a newer replication record
 OFFSET = "offset"  # by clone: the lowest epoch_offset of its replication records from now on
 ROLLOUT = "rollout"  # JSON of the last rollout

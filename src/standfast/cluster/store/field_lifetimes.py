@@ -130,6 +130,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         "attributes": Rebuilt("each node's Hello; durable attributes are records of the store"),
         "tokens": Rebuilt("a new block, above the stored number of the last one"),
         "replicas": Rebuilt("the stored replication records, and the reports of the copies"),
+        "directories": Rebuilt("the stored records of the directories, and the reports of the copies"),
         "notifications": _BARRIER,
         **_declare(_REQUEST, "requests outcomes"),
         **_declare(_UPDATE, "staging distribution halt"),
@@ -153,7 +154,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         "has_been_online": STORED,
         "joined_ms": Rebuilt("the stored time of the join, if a service has a failback delay"),
         **_declare(_INVENTORY, "watchdog_ms offered_version manager_stopped awaits_readiness"),
-        **_declare(_REPORT, "readiness has_alert_service stuck_stops"),
+        **_declare(_REPORT, "readiness directories has_alert_service stuck_stops"),
         **_declare(_REPORT, "remarks storage resources links_and_mounts store_error uses_dlm uses_locks"),
         **_declare(_REQUEST, "leaving removing is_being_removed survey"),
         "killed": Lost("an absent node is fenced, and a service that could not be stopped stays failed"),
@@ -167,7 +168,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "ResourceState": _declare(
         _REPORT, "summary parts problem remedy is_outage is_pending disks service resource"
     ),
-    "ResourcePart": _declare(_REPORT, "name state detail has_failed"),
+    "ResourcePart": _declare(_REPORT, "name state detail has_failed lag_s"),
     "Remark": _declare(_REPORT, "service text check fields"),
     "RollbackPoint": _declare(_ROLLBACK, "version decisions disabled"),
     "WarningFields": _declare(_REPORT, "problem remedy link peers storage_kind storage_name blocks_store"),
@@ -262,6 +263,17 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
         **_declare(STORED, "is_sole is_forced epoch_offset promotions superseded followers"),
         **_declare(STORED, "deposed branch electorates is_provisional"),
     },
+    "DirectoryState": {
+        **_declare(STORED, "record version"),
+        **_declare(_LOG, "store_index durable"),
+        "is_verified": _REPORT,
+    },
+    "DirectoryRecord": _declare(STORED, "term owner followers is_declared"),
+    "CopyReport": _declare(
+        _REPORT, "path phase is_intact size newest problem set_aside term followers complete links"
+    ),
+    "CopyLink": _declare(_REPORT, "node lag_s percent problem"),
+    "SetAside": _declare(_REPORT, "id files size"),
     "DataCopy": _declare(STORED, "node data_id"),
     "Promotion": _declare(STORED, "term node time_s timeline position is_forced"),
     "ReplicaReported": _declare(_REPORT, "service key report lost"),

@@ -57,7 +57,7 @@ def test_help_lists_internal_commands_only_on_request() -> None:
     def list_words(line: str) -> set[str]:
         return {one.split()[0] for one in run(line)[1].splitlines() if re.match("    [a-z]", one)}
 
-    assert len(list_words("--help")) == 22
+    assert len(list_words("--help")) == 23
     assert list_words("help --all") == set(list_subcommands("standfast", with_hidden=True))
     assert list_words("help --all node") - list_words("help node") == {"node"}  # node step
 

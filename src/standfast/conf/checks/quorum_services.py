@@ -61,7 +61,7 @@ def describe_overlap_danger(service: Service, rm: ResourceManager) -> str:
     is_database = _is_replicated_database(service, rm)
     if service.clone and service.clone.primaries and not is_database:
         return "two primaries could accept conflicting writes"
-    for element in _walk_with_references(service.element, rm):
+    for element in walk_with_references(service.element, rm):
         # Each node has its own copy of a database, but only a replicated clone keeps the copies consistent.
         is_lone_copy = element.type.lower() == _DATABASE_AGENT and not is_database
         if is_lone_copy or has_trait(element.type, Trait.STORAGE):
@@ -80,7 +80,7 @@ def list_required_services(service: Service) -> set[ServiceName]:
 
 def _is_replicated_database(service: Service, rm: ResourceManager) -> bool:
     """Return whether a service is a replicated clone in which only PostgreSQL can have the primary role."""
-    types = [element.type.lower() for element in _walk_with_references(service.element, rm)]
+    types = [element.type.lower() for element in walk_with_references(service.element, rm)]
     is_replicated = service.clone is not None and service.clone.replication is not None
     return is_replicated and _DATABASE_AGENT in types and not any(name.startswith("ocf.") for name in types)
 
@@ -113,7 +113,7 @@ def _find_database_obstacle(service: Service, config: Cluster) -> tuple[str, str
     return None
 
 
-def _walk_with_references(root: ResourceElement, rm: ResourceManager) -> Iterator[ResourceElement]:
+def walk_with_references(root: ResourceElement, rm: ResourceManager) -> Iterator[ResourceElement]:
     """Yield the elements of a tree, and those of every definition that one of its references may name."""
     pending, seen = [root], {root}
     while pending:

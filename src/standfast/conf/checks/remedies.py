@@ -173,6 +173,8 @@ REMEDIES = {
     "I406": "Remove the attribute, or put the service into a suitable `clone`.",
     "I407": "Keep only resources in a clone that can be active on several nodes at once.",
     "I470": "Let the service require fencing, or move its address to a separate service that does not depend on it.",
+    "I480": "Move the `directory` resource to a service that is not a clone.",
+    "I481": "Keep only the outer `directory` resource, in one service.",
     "I471": "Set `requires=quorum` on both services or on neither, or remove the dependency.",
     "I472": "Use synchronous replication and three or more nodes without a tiebreaker or `clean_start`, "
     "or let the database require fencing.",

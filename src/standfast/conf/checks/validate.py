@@ -24,6 +24,7 @@ from standfast.conf.checks.single_failures import check_link_monitoring, check_q
 from standfast.conf.corosync import corosync_limits
 from standfast.conf.corosync.node_addresses import check_service_addresses
 from standfast.conf.corosync.votequorum import check_quorum_device, check_votequorum
+from standfast.conf.directories import check_directories
 from standfast.conf.fencing.fence_devices import check_fence_daemon, check_fencing
 from standfast.conf.fencing.outlets import check_shared_outlets
 from standfast.conf.fencing.reservations import check_keys, check_reserved_disks
@@ -83,6 +84,7 @@ def validate(
         *check_replication(root, cluster),
         *check_nfs_servers(cluster),
         *check_quorum_services(cluster),
+        *check_directories(cluster),
         *check_resource_conflicts(cluster.rm, machine.disks),
     ):
         findings = _sort_and_deduplicate((*findings, *redact_findings(late, document)))

@@ -3,6 +3,7 @@
 import asyncio
 import time
 
+from standfast.cluster.directories.ownership import get_directories
 from standfast.cluster.explanation.service_reason import explain_failed_request
 from standfast.cluster.explanation.why_not_elsewhere import explain_other_nodes
 from standfast.cluster.impairment import index_impairments
@@ -156,7 +157,8 @@ class ServiceHandler:
         state = self._context.get_participant().session.state
         if (
             state is None
-            or call.service not in state.replicas
+            or call.service
+            not in (*state.replicas, *(d.service for d in get_directories(state.config).values()))
             or max(map(len, (call.node, call.data_id, call.identity))) > SERVICE_CHARS_MAX
         ):
             reply(build_invalid_value_failure("no such replicated copy; see: standfast replica status"))

@@ -45,6 +45,7 @@ from standfast.node.daemon.agent_preloading import AgentPreloader
 from standfast.node.daemon.attribute_subsystem import AttributeSubsystem
 from standfast.node.daemon.config_subsystem import ConfigSubsystem
 from standfast.node.daemon.corosync_subsystem import CorosyncSubsystem, describe_unreachable_nodes
+from standfast.node.daemon.directory_subsystem import DirectorySubsystem
 from standfast.node.daemon.effect_executor import EffectExecutor
 from standfast.node.daemon.endpoint_subsystem import EndpointSubsystem
 from standfast.node.daemon.event_log_subsystem import EventLogSubsystem
@@ -292,6 +293,7 @@ class Daemon:
             self._services,
             *self._guards,
             self._iscsi,
+            DirectorySubsystem(runtime, self.get_addresses),
             self._endpoints,
             HangSubsystem(runtime, self._service_manager),
             self._locks,

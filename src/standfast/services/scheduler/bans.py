@@ -1,12 +1,17 @@
-"""Finds the ban that keeps an instance off a node."""
+"""Finds the ban that keeps an instance off a node. An unusable copy of its directory has the same effect."""
 
 from collections.abc import Mapping
 from functools import lru_cache
 
 from standfast.conf.instances import get_configured_name, is_primary, make_primary_name
 from standfast.ids import NodeId, ServiceName
-from standfast.wire.bans import make_ban_name
+from standfast.wire.bans import BAN_PREFIX, make_ban_name
 from standfast.wire.reasons import Reason, ReasonCode
+
+
+def make_unusable_copy_name(service: ServiceName) -> str:
+    """Return the derived attribute whose value says why a node's data cannot be served. No real name has a space."""
+    return f"{BAN_PREFIX}copy {service}"
 
 
 def find_ban(
@@ -17,6 +22,8 @@ def find_ban(
         for subject, attribute in _list_ban_names(name):
             if attribute in values:
                 return ReasonCode.BANNED(service=subject)
+        if text := values.get(make_unusable_copy_name(name)):
+            return ReasonCode.COPY_UNUSABLE(text=text)
     return None
 
 

@@ -1,5 +1,7 @@
 """Conformance entries for the agents that run an administrator's own programs and units."""
 
+import sys
+
 from tests.contract.agents.conformance.entries_servers import NGINX, hide
 from tests.contract.agents.conformance.entry import Entry, Reload
 from tests.processes.agents.applications import file
@@ -27,6 +29,18 @@ SUITE = {
     "prepare.service": "[Unit]\nPartOf=suite.target\n[Service]\nType=oneshot\nExecStart=/bin/true\n",
     "skipped.service": f"[Unit]\nPartOf=suite.target\nConditionPathExists=/absent\n{WORKER}",
 }
+# Runs the real copier, and gives it the orders of a cluster with one node.
+COPIER_ORDERS = """import json, subprocess, sys
+command = (sys.executable, "-m", "standfast.node.directories")
+copier = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+status = {"phase": "idle", "revision": 0}
+while True:
+    order = dict(path="/srv/files", source="vapp1", term=1, is_recorded=True, revision=status["revision"])
+    order["may_serve"] = status["phase"] == "claiming"
+    orders = dict(cluster="one", node="vapp1", key_file="/absent", port=5415, addresses={}, directories=[order])
+    print(json.dumps(orders), file=copier.stdin, flush=True)
+    status = next(iter(json.loads(copier.stdout.readline())), status)
+"""
 RELOADING_SERVER = """import http.server, os, shutil, signal, socketserver
 os.chdir("/srv/pages")
 signal.signal(signal.SIGHUP, lambda *_: shutil.copy("/srv/setting", "."))
@@ -99,6 +113,15 @@ ENTRIES = (
         },
         # A stop leaves the target as it is, and only ends its monitoring.
         serves="test -L /srv/target; ls /run/standfast/pointers/*",
+        is_long=True,
+    ),
+    Entry(
+        type="directory",
+        parameters={"path": "/srv/files"},
+        setup=file("/srv/orders.py", COPIER_ORDERS)
+        + f"systemd-run {sys.executable} /srv/orders.py\n"
+        + "timeout 60 sh -c 'until test -S /run/standfast/directories/socket; do sleep 0.05; done'",
+        serves="test -s /srv/files/.standfast-directory; ls /run/standfast/directories/%2F*",
         is_long=True,
     ),
     Entry(

@@ -44,14 +44,13 @@ def test_container_that_cannot_be_described_is_refused(line):
         split_create_command(make_container(line))
 
 
-def test_only_local_directories_would_stay_behind():
+def test_only_local_directories_are_copied():
     table = [
         Mount(id=point, device=point, root="/", point=point, kind=kind, source="", options=frozenset())
         for point, kind in (("/", "ext4"), ("/srv/media", "nfs4"))
     ]
-    assert plan_local_data(["/srv/media/shop"], table).elements == ()
-    with pytest.raises(AdoptError, match="the data in /var/lib/shop would stay behind"):
-        plan_local_data(["/var/lib/shop", "/var/lib/shop/uploads", "/srv/media/shop"], table)
+    plan = plan_local_data(["/var/lib/shop", "/var/lib/shop/uploads", "/srv/media/shop"], table)
+    assert plan.elements == (ConfElement("directory", {"path": "/var/lib/shop"}),)
     with pytest.raises(AdoptError, match="which the system needs"):
         plan_local_data(["/var"], table)
 

@@ -10,7 +10,7 @@ from tests.support.readiness_checks import build_request, build_service
 from standfast.agents.readiness.config_files import read_certificate
 from standfast.agents.readiness.guests import list_writable_volumes
 from standfast.agents.readiness.inspection import Batch, Inspection
-from standfast.wire.readiness import CERTIFICATE_PREFIX, FindingKind
+from standfast.wire.readiness import CERTIFICATE_PREFIX, FindingKind, ResourceToCheck, ServiceToCheck
 
 DAY_S = 86400
 
@@ -35,6 +35,14 @@ def test_data_stay_behind_unless_a_resource_may_bring_them(resource, stays_behin
     check = inspect(replace(build_service(resource), needs_data=True))
     check.require_data_to_follow("/var/lib/shop")
     assert [finding.kind for finding in check.findings.values()] == [FindingKind.LOCAL_DATA] * stays_behind
+
+
+def test_copied_directory_follows_also_through_a_link(tmp_path):
+    (tmp_path / "link").symlink_to(tmp_path / "shop")
+    copied = ResourceToCheck(type="directory", name="shop", parameters=(("path", f"{tmp_path}/shop"),))
+    check = inspect(ServiceToCheck(name="web", resources=(copied,), needs_data=True))
+    check.require_data_to_follow(f"{tmp_path}/link/redis")
+    assert check.findings == {}
 
 
 def test_only_writable_volumes_outside_the_system_hold_data():
