@@ -70,15 +70,18 @@ def judge_command(command: Command, result: Result, client: Client) -> Iterator[
     """Yield what is wrong. A request that was sent before the command ended may still time out afterwards."""
     if not client.is_served(result.ended_s):
         yield "down"
+    names_detour = any(
+        f"{verb} on {node}" in result.output
+        for node in command.list_detours()
+        for verb in ("runs", "running")
+    )
     if result.has_succeeded:
-        is_true = command.has_effect() or any(
-            f"running on {node}" in result.output for node in command.list_detours()
-        )
+        is_true = command.has_effect() or names_detour
         if client.failed_s > result.ended_s + ANSWER_S_MAX or not is_true:
             yield "false success"
     elif command.must_succeed:
         yield "command failed"
-    may_interrupt = command.may_interrupt if result.has_succeeded else command.may_fail_late
+    may_interrupt = command.may_interrupt if result.has_succeeded else command.may_fail_late or names_detour
     if client.failed_s > result.began_s and not may_interrupt:
         yield "interrupted"
 

@@ -20,6 +20,7 @@ INVALID = Command("service reload web", lambda: False, must_succeed=False)
         (INVALID, True, 0, ["false success"]),
         (INVALID._replace(list_detours=lambda: ["c"]), True, 15, []),
         (INVALID._replace(list_detours=lambda: ["d"]), True, 15, ["false success"]),
+        (INVALID._replace(list_detours=lambda: ["c"]), False, 15, []),
         (INVALID, False, 0, []),
         (INVALID, False, 15, ["interrupted"]),
         (INVALID._replace(may_fail_late=True), False, 50, ["down"]),

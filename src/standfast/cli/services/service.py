@@ -31,6 +31,7 @@ from standfast.operations.services.control import (
     ControlResult,
     ControlServices,
     list_services_with_failures,
+    list_undone_moves,
 )
 from standfast.operations.services.service_operation import ServiceAnswer, describe_failure, is_success
 from standfast.text import replace_unprintable
@@ -53,7 +54,7 @@ Command(
 
 @Command(
     f"{PROGRAM} enable",
-    Option("-m, --node <node>", "Try this node first; by default the failover domain decides"),
+    Option("-m, --node <node>", "Start on this node; by default the failover domain decides"),
     *_PARAMETERS,
 )
 @Command(f"{PROGRAM} disable", *_PARAMETERS, FORCE)
@@ -104,6 +105,7 @@ def _run_operation(args: Invocation) -> int:
             show_result=_show_result,
             list_moves=lambda plan: plan.moves,
             list_affected=lambda plan: [plan.steps[0].service],
+            list_setbacks=list_undone_moves,
         )
     except StandfastError as error:
         return _show_answer(args, Failure(code=error.code, text=args.format_message(error)), changed=False)

@@ -148,6 +148,16 @@ def test_service_is_moved_as_by_clusvcadm() -> None:
     assert daemon.asked[-1] == OperateService(operation=Operation.RELOCATE, service=HTTP, target="vapp2")
 
 
+def test_move_fails_if_the_service_has_failed_on_the_named_node() -> None:
+    out = io.StringIO()
+    plan = Moves((Move(service=HTTP, source="vapp1", target="vapp2"),))
+    daemon = Answers(
+        STATUS, STATUS, plan, ServiceOperationResult(code=Code.SUCCESS, owner="vapp3", text="no disk")
+    )
+    assert dispatch_command("standfast service move", ["VirtualHTTP", "vapp2"], out, out, ask=daemon) == 255
+    assert out.getvalue().endswith("VirtualHTTP runs on vapp3 instead of vapp2: no disk\n")
+
+
 @pytest.mark.parametrize(
     ("answer", "status", "said"),
     [

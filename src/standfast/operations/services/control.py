@@ -290,14 +290,17 @@ def find_preferred_targets(
 
 
 def list_undone_moves(plan: ControlPlan, result: ControlResult, owners: Mapping[str, str]) -> list[str]:
-    """Return a message for each moved service that has since returned to its original node."""
+    """Return a message for each service that has since left the requested node, or returned to its original one."""
     sources = {move.service: move.source for move in plan.moves if move.source}
-    return [
-        _describe_recovery(step.service, answer.owner, owner)
-        for step, answer in zip(plan.steps, result.answers, strict=False)
-        if step.request.operation is Operation.RELOCATE and not isinstance(answer, Failure) and answer.owner
-        if (owner := owners.get(step.service)) and owner == sources.get(step.service) != answer.owner
-    ]
+    messages = []
+    for step, answer in zip(plan.steps, result.answers, strict=False):
+        owner = owners.get(step.service)
+        if isinstance(answer, Failure) or not answer.owner or owner in (None, answer.owner):
+            continue
+        is_back = step.request.operation is Operation.RELOCATE and owner == sources.get(step.service)
+        if is_back or step.request.target == answer.owner:
+            messages.append(_describe_recovery(step.service, answer.owner, owner))
+    return messages
 
 
 def _describe_recovery(service: ServiceName, target: str | None, owner: str | None) -> str:
@@ -327,9 +330,10 @@ def _correct_owner(
     owner = next((row.owner for row in rows if row.name == before.name and row.state == "started"), None)
     if owner in (None, answer.owner) or get_instance_kind(before.name) is not InstanceKind.SERVICE:
         return answer
-    is_back = step.request.operation is Operation.RELOCATE and owner == before.owner
-    text = _describe_recovery(before.name, answer.owner, owner)
-    return replace(answer, code=Code.RELOCATE_FAILED if is_back else answer.code, owner=owner, text=text)
+    code = answer.code if step.request.target in (None, owner) else Code.FAIL
+    if step.request.operation is Operation.RELOCATE and owner == before.owner:
+        code = Code.RELOCATE_FAILED
+    return replace(answer, code=code, owner=owner, text=_describe_recovery(before.name, answer.owner, owner))
 
 
 def _request_step(context: Context, step: Step) -> ServiceAnswer:
@@ -338,9 +342,24 @@ def _request_step(context: Context, step: Step) -> ServiceAnswer:
     answer = step.answer or step.request.execute(context)
     if step.needs_primary and is_success(answer):
         answer = _await_election(context, step.service) or answer
+    if detour := _describe_detour(step.request, answer):
+        answer = replace(answer, text=detour)
     if context.is_brief:
         answer = _explain_answer(context, step.request, answer, began_ms)
-    return answer
+    return replace(answer, code=Code.FAIL) if detour else answer
+
+
+def _describe_detour(request: ServiceOperation, answer: ServiceAnswer) -> str:
+    """Return where a service runs after it has failed on the requested node, or "".
+
+    The daemon counts that as a success, as rgmanager did, and gives the agent's error as its text.
+    """
+    if isinstance(answer, Failure) or answer.code is not Code.SUCCESS or answer.not_durable:
+        return ""
+    if not (answer.text and answer.owner) or request.target in (None, answer.owner):
+        return ""
+    name = shorten_service_name(request.service)
+    return f"{name} runs on {answer.owner} instead of {request.target}: {answer.text}"
 
 
 def _explain_answer(
