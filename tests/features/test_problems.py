@@ -274,6 +274,11 @@ def test_failed_stop_has_the_same_cause_and_remedy_in_every_text():
     assert "standfast" not in status.problems[0].text
 
 
+def test_frozen_service_of_a_fenced_node_is_remedied_by_unfreezing_it():
+    problems = describe(get_status(play("ask -Z service:db by=1", "dies 3", "fenced 3 ok by=1", rm=DB)))
+    assert problems[0] == ("service-stopped", "db: stopped", (), "service unfreeze db")
+
+
 def test_freeze_is_planned():
     (problem,) = get_status(play(*CASES["frozen"][0])).problems
     assert (problem.planned, problem.severity) == (True, Severity.HINT)

@@ -191,6 +191,8 @@ def _find_causing_node(row: ServiceStatus, fenced: set[str]) -> str:
     """Return the lost or fenced node because of which a row is not running, or ""."""
     if row.cause is not None and row.cause.kind == CauseKind.FENCING:
         return row.cause.node
+    if row.frozen:  # the freeze keeps it down, not the absence of its node
+        return ""
     is_homeless = row.condition == ServiceCondition.STOPPED or row.state == "recovering"
     if not is_homeless or row.idle or row.planned or is_caused_by(row, CauseKind.FAILURE):
         return ""

@@ -1,7 +1,8 @@
 """Derives the readiness rows of the status, and their problems, from the results that the members have reported."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from operator import attrgetter
+from shlex import quote
 
 from msgspec.structs import replace
 
@@ -11,7 +12,7 @@ from standfast.cluster.attributes.values import build_stored_record
 from standfast.cluster.services.readiness import get_instance_on
 from standfast.cluster.state import ClusterState
 from standfast.cluster.store.durable_store import ATTRIBUTE, get_record
-from standfast.conf.instances import make_copy_name
+from standfast.conf.instances import get_configured_name, make_copy_name
 from standfast.ids import NodeId, ServiceName
 from standfast.services.scheduler.placement import PlacementContext, make_constraints
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
@@ -37,6 +38,11 @@ def list_service_readiness(state: ClusterState, placement: PlacementContext) -> 
         for result in member.readiness
         if result.readiness is Readiness.NOT_READY and result.findings[0].kind == FindingKind.DUPLICATE
     }
+    failures: dict[ServiceName, set[str]] = {}
+    for record in state.services:
+        for nodeid in record.failed_on:
+            if nodeid != record.owner:
+                failures.setdefault(get_configured_name(record.name), set()).add(state.name_of(nodeid))
     for service in state.config.rm.services if reports else ():
         results = {
             node.name: reports.get(node.nodeid, {}).get(service.name)
@@ -44,7 +50,7 @@ def list_service_readiness(state: ClusterState, placement: PlacementContext) -> 
             if constraints.is_eligible(get_instance_on(service, node.name), node.nodeid)
             or (service.name, node.nodeid) in duplicates
         }
-        rows.append(_build_row(state, service.name, results))
+        rows.append(_mark_failures(_build_row(state, service.name, results), failures.get(service.name, ())))
     return tuple(rows)
 
 
@@ -195,6 +201,24 @@ def _parse_certificate(node: str, fact: NodeFact) -> Certificate:
     notice, expiry, key = fact.value.split(" ", 2)
     path = fact.name.removeprefix(CERTIFICATE_PREFIX)
     return Certificate(node=node, path=path, key=key, notice_s=int(notice), expiry_s=int(expiry))
+
+
+def _mark_failures(row: ServiceReadiness, failed: Collection[str]) -> ServiceReadiness:
+    """Turn "ready" into "unknown" for the nodes on which the service has failed although the checks pass."""
+    if not (nodes := tuple(node for node in row.ready if node in failed)):
+        return row
+    cause = "the checks pass, but the service has failed there"
+    remedy = f"after a repair, run: standfast service cleanup {quote(shorten_service_name(row.service))}"
+    findings = (
+        NodeFinding(node=node, readiness=Readiness.UNKNOWN.value, cause=cause, remedy=remedy)
+        for node in nodes
+    )
+    return replace(
+        row,
+        ready=tuple(node for node in row.ready if node not in nodes),
+        unknown=(*row.unknown, *nodes),
+        findings=(*row.findings, *findings),
+    )
 
 
 def _build_difference(
