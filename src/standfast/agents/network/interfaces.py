@@ -237,6 +237,9 @@ def _explain_unusable_interface(interface: Interface, prefix: int, wanted: Virtu
     """Return why the address cannot join a subnet with this prefix on the interface, or "" if it can."""
     if wanted.prefix not in {None, prefix, wanted.address.max_prefixlen}:  # /32 names one address
         return f'"{interface.name}" has prefix /{prefix}, not /{wanted.prefix}'
+    subnet = _parse_assignment(str(wanted.address), prefix)[1]
+    if subnet.version == 4 and prefix < 31 and wanted.address == subnet.broadcast_address:
+        return f"it is the broadcast address of {subnet}; choose another address"
     if not interface.is_up:
         return f'"{interface.name}" is down; bring it up with: ip link set {interface.name} up'
     if wanted.monitors_link and not interface.has_link:

@@ -195,8 +195,10 @@ def check_against_local_machine(
     yield from _check_fence_options(root, machine)
     yield from check_unloadable_resources(root, of_rm, machine)
     hosts = {(node.get("name") or "").partition(".")[0].lower() for node in list_node_elements(root)}
-    if machine.networks and machine.hostname.partition(".")[0].lower() in hosts:
-        yield from _check_virtual_ip_subnets(of_rm, machine.networks)
+    networks = machine.networks if machine.hostname.partition(".")[0].lower() in hosts else None
+    yield from _check_broadcast_addresses(of_rm, networks or ())
+    if networks:
+        yield from _check_virtual_ip_subnets(of_rm, networks)
         yield from _check_host_config_conflicts(of_rm, machine)
     for element in of_rm:
         known = machine.parameters.get(element.name.lower())
@@ -293,8 +295,10 @@ def _suggest_fence_agent(agent: str, installed: Collection[str]) -> str:
     return f'; did you mean "fence_{meant}"?' if meant else ""
 
 
-def _check_virtual_ip_subnets(of_rm: Sequence[Element], own: tuple[str, ...]) -> Iterator[Finding]:
-    networks = {ipaddress.ip_interface(text).network for text in own}
+def _iter_virtual_ips(
+    of_rm: Sequence[Element],
+) -> Iterator[tuple[Element, str, ipaddress.IPv4Interface | ipaddress.IPv6Interface]]:
+    """Yield each `ip` resource with its address, as written and parsed."""
     for element in of_rm:
         if element.name != "ip" or not (given := read_text_attribute(element, "address")):
             continue
@@ -302,6 +306,27 @@ def _check_virtual_ip_subnets(of_rm: Sequence[Element], own: tuple[str, ...]) ->
             wanted = ipaddress.ip_interface(given)
         except ValueError:
             continue  # already reported as I90
+        yield element, given, wanted
+
+
+def _check_broadcast_addresses(of_rm: Sequence[Element], own: tuple[str, ...]) -> Iterator[Finding]:
+    """Report a virtual IP that is the broadcast address of its own prefix, or of a subnet of this node."""
+    networks = [ipaddress.ip_interface(text).network for text in own]
+    for element, _, wanted in _iter_virtual_ips(of_rm):
+        for network in (wanted.network, *networks):
+            if network.version == 4 and network.prefixlen < 31 and wanted.ip == network.broadcast_address:
+                yield warning(
+                    element.locate_attribute("address"),
+                    "I109",
+                    f"ip {wanted.ip} is the broadcast address of {network}, so no client could connect; "
+                    "use a free address of that subnet",
+                )
+                break
+
+
+def _check_virtual_ip_subnets(of_rm: Sequence[Element], own: tuple[str, ...]) -> Iterator[Finding]:
+    networks = {ipaddress.ip_interface(text).network for text in own}
+    for element, given, wanted in _iter_virtual_ips(of_rm):
         address = wanted.ip
         there = {network.prefixlen for network in networks if address in network}
         is_free = "/" not in given or wanted.network.num_addresses == 1

@@ -44,6 +44,12 @@ def test_address_goes_beside_its_static_neighbour_with_that_prefix() -> None:
     assert choose_interface(interfaces, wanted()) == (interfaces[1], 24)
 
 
+def test_broadcast_address_is_refused_unless_the_subnet_has_none() -> None:
+    interfaces = (interface("eth0", "10.1.4.129/26"), interface("eth1", "10.1.5.0/31"))
+    assert "broadcast address of 10.1.4.128/26" in refusal(interfaces, wanted("10.1.4.191"))
+    assert choose_interface(interfaces, wanted("10.1.5.1")) == (interfaces[1], 31)
+
+
 def test_first_of_several_interfaces_wins() -> None:
     interfaces = (interface("eth0", "10.1.4.201/24"), interface("eth1", "10.1.4.202/24"))
     assert choose_interface(interfaces, wanted())[0].name == "eth0"

@@ -92,6 +92,18 @@ def test_only_a_further_holder_counts_as_an_added_conflict():
     assert added == [1, 0, 1, 0]
 
 
+@pytest.mark.parametrize(
+    ("address", "is_broadcast"),
+    [("10.1.4.191", True), ("10.9.0.255/24", True), ("10.1.4.190", False), ("10.9.0.255/31", False)],
+)
+def test_broadcast_address_is_reported(address, is_broadcast):
+    nodes = '<clusternodes><clusternode name="a" nodeid="1"/></clusternodes>'
+    rm = f'<rm><service name="s"><ip address="{address}"/></service></rm>'
+    text = f'<cluster name="c" config_version="1">{nodes}{rm}</cluster>'
+    loaded = load("f", text.encode(), machine=MachineFacts(hostname="a", networks=("10.1.4.129/26",)))
+    assert ("I109" in [finding.code for finding in loaded.findings]) == is_broadcast
+
+
 def test_address_of_a_node_is_refused_for_an_ocf_agent():
     loaded = load_services(IPADDR2, node="10.1.4.150")
     assert (loaded.cluster, "I109" in [finding.code for finding in loaded.findings]) == (None, True)
