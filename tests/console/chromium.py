@@ -104,10 +104,11 @@ class Chromium:
     def press(self, text: str, part: str = "", within_s: float = ANSWER_S_MAX) -> None:
         """Click what has this text, as a person would: it has to be seen, and in the dialog where one is open.
 
-        `part`: it is within this one.
+        `part`: it is within this one. A person also waits for the preview of a dialog.
         """
         script = f"""((text, part) => {{
           const place = document.querySelector("dialog[open]") ?? document;
+          if (place.matches?.("[aria-busy]")) return undefined;
           const all = part ? [...place.querySelectorAll(part)] : [place];
           return all.flatMap((one) => [...one.querySelectorAll("a, button, summary, label")]).find((one) =>
             one.checkVisibility() && !one.disabled && (one.innerText ?? "").trim().replace(/\\s+/g, " ") === text);

@@ -31,20 +31,21 @@ class NodeObservation(Struct, frozen=True, kw_only=True):
 def choose_status_source(heard: Sequence[NodeObservation], now_ms: int) -> NodeObservation | None:
     """Return the node whose status represents the cluster, or None if no node has a status.
 
-    Only a quorate partition makes decisions, so it takes precedence over an inquorate one with a newer view.
+    Only a quorate partition makes decisions, so it takes precedence over an inquorate one with a newer view. Among
+    nodes that no longer report, the last report wins.
     """
 
-    def weight(node: NodeObservation) -> tuple[bool, bool, bool, int, int, int]:
+    def weight(node: NodeObservation) -> tuple[bool, int, bool, bool, int, int]:
         status = node.status
         assert status is not None
         is_heard = not node.fault and now_ms - node.heard_ms <= SILENT_MS
         return (
             is_heard,
+            0 if is_heard else node.heard_ms,
             status.quorate,
             status.synced,
             status.view_id,
             status.config_version,
-            0 if is_heard else node.heard_ms,
         )
 
     speakers = sorted((node for node in heard if node.status is not None), key=lambda node: node.name)

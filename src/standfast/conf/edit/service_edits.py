@@ -101,7 +101,7 @@ def set_service(document: Document, name: str, settings: Settings) -> Document:
         )
     service = require_service(document, name)
     if (new := own.get("name")) and new != get_display_name(service.element):
-        document = _rename_dependents(document, service.element, new)
+        document = rename_dependents(document, service.element, new)
         service = require_service(document, name)
     return set_resource(document, service, own)
 
@@ -148,7 +148,7 @@ def rename_service(document: Document, name: str, new: str) -> Document:
     return set_service(document, name, {"name": new})
 
 
-def _rename_dependents(document: Document, service: Element, new: str) -> Document:
+def rename_dependents(document: Document, service: Element, new: str) -> Document:
     """Update what is named after a service, or names it without being a constraint: its domain and event filters."""
     old = get_display_name(service)
     for event in named.list_located(document, "", "rm", "events", "event"):

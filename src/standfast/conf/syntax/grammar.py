@@ -351,7 +351,7 @@ SHAPES = {
     ),
     "rm/failoverdomains": ElementSchema(once=True),
     "failoverdomains/failoverdomain": ElementSchema(
-        {"name": OWN, "ordered": FLAG, "restricted": FLAG, "nofailback": FLAG}
+        {"name": OWN, "ordered": FLAG, "restricted": FLAG, "nofailback": FLAG, "replaces": TEXT}
     ),
     "failoverdomain/failoverdomainnode": ElementSchema({"name": OWN, "priority": OWN}),
     "rm/events": ElementSchema(once=True),

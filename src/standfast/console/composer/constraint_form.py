@@ -8,7 +8,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from standfast.conf.edit.constraint_edits import SERVICE_KINDS, ConstraintSpec, add_constraint
+from standfast.conf.edit.constraint_edits import SERVICE_KINDS, ConstraintSpec
 from standfast.conf.edit.named_edits import update_element
 from standfast.conf.edit.service_edits import list_services
 from standfast.conf.syntax.document import Document
@@ -19,6 +19,7 @@ from standfast.console.composer.constraint_list import (
     ConstraintRow,
     delete_constraint,
     find_constraint,
+    insert_constraint,
 )
 from standfast.console.composer.element_help import POLICY_ELEMENTS
 from standfast.console.composer.fields import (
@@ -158,17 +159,17 @@ def _apply_constraint(row: ConstraintRow | None, document: Document, typed: Form
     """Add the submitted constraint in place of `row`, which keeps its position and storage where possible."""
     spec = _read_constraint(typed)
     if row is None:
-        return add_constraint(document, spec)
+        return insert_constraint(document, spec)
     if spec == row.spec:
         return document
     is_same_rule = (spec.service, _get_rule(spec)) == (row.spec.service, _get_rule(row.spec))
     if not is_same_rule or row.part == DEPEND:
-        return add_constraint(delete_constraint(document, row), spec)
+        return insert_constraint(delete_constraint(document, row), spec)
     if spec.is_for_nodes:
         fallbacks = (
             row.spec.targets[1:] if spec.kind == "prefer" else ()
         )  # the form shows only the first choice
-        return add_constraint(document, replace(spec, targets=(*spec.targets, *fallbacks)))
+        return insert_constraint(document, replace(spec, targets=(*spec.targets, *fallbacks)))
     values = dict.fromkeys(_list_settings(_get_rule(spec)), "") | spec.settings
     return update_element(
         document, row.place, values | {"service": typed.get("other")} if spec.targets else values

@@ -7,23 +7,30 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
-from standfast.conf.edit.constraint_edits import KINDS, ConstraintSpec, remove_constraint
-from standfast.conf.edit.domain_edits import list_domains, make_private_domain_name, read_location
+from standfast.conf.edit.constraint_edits import KINDS, ConstraintSpec, add_constraint, remove_constraint
+from standfast.conf.edit.domain_edits import (
+    list_domains,
+    make_private_domain_name,
+    read_location,
+    remove_unused_private_domain,
+)
 from standfast.conf.edit.element_edits import remove_element
 from standfast.conf.edit.element_paths import (
     EditConflictError,
     LocatedElement,
     get_display_name,
     iter_located_children,
+    locate_element,
 )
-from standfast.conf.edit.named_edits import update_element
+from standfast.conf.edit.named_edits import find_named, update_element
 from standfast.conf.edit.resource_edits import find_definition
-from standfast.conf.edit.service_edits import list_services
+from standfast.conf.edit.service_edits import list_services, require_service
 from standfast.conf.service_attributes import parse_dependency
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.values import read_flag
 
 DEPEND = "depend"
+_REPLACES = "replaces"  # on a private failover domain: the shared one that its service has left
 _VERBS = {"colocate": "runs with", "separate": "runs apart from", "after": "starts after"}
 _COMPARISONS = {"equals": "=", "not_equals": "!=", "min": ">=", "max": "<="}
 
@@ -96,11 +103,49 @@ def find_constraint(document: Document, key: str) -> ConstraintRow:
     raise EditConflictError("the constraint no longer exists; reload the page", code="part-gone")
 
 
+def insert_constraint(document: Document, spec: ConstraintSpec) -> Document:
+    """Add a constraint. If that takes its service out of a shared failover domain, record the domain."""
+    edited = add_constraint(document, spec)
+    if not spec.is_for_nodes:
+        return edited
+    old, new = _find_domain(document, spec.service), _find_domain(edited, spec.service)
+    if old is None or new is None or old.place == new.place:
+        return edited
+    return update_element(edited, new.place, {_REPLACES: get_display_name(old.element)})
+
+
 def delete_constraint(document: Document, row: ConstraintRow) -> Document:
-    """Remove exactly one constraint."""
+    """Remove exactly one constraint. A service that has no node constraint of its own left rejoins its former domain."""
     if row.part == DEPEND:
         return update_element(document, row.place, {"depend": "", "depend_mode": ""})
-    return remove_constraint(document, row.spec) if row.part else remove_element(document, row.place)
+    if not row.part:
+        return remove_element(document, row.place)
+    return _rejoin_former_domain(document, row) or remove_constraint(document, row.spec)
+
+
+def _find_domain(document: Document, service: str) -> LocatedElement | None:
+    definition = find_definition(document, require_service(document, service))
+    return find_named(list_domains(document), definition.element.get("domain") or "")
+
+
+def _rejoin_former_domain(document: Document, row: ConstraintRow) -> Document | None:
+    """Undo the node constraint that took a service out of a shared domain. Return None if it has more to keep."""
+    private = _find_domain(document, row.spec.service)
+    former = private and find_named(list_domains(document), private.element.get(_REPLACES) or "")
+    if former is None:
+        return None
+    edited = update_element(document, row.place, {"domain": get_display_name(former.element)})
+    service = locate_element(document, row.place).element
+    own, shared = (
+        read_location(document, service),
+        read_location(edited, locate_element(edited, row.place).element),
+    )
+    if row.part == "prefer":
+        is_undone = own.required == shared.required and own.preferred != shared.preferred
+    else:  # required nodes also narrow the preference
+        inherited = {node: rank for node, rank in shared.preferred.items() if node in own.required}
+        is_undone = own.preferred == inherited and own.required != shared.required
+    return remove_unused_private_domain(edited, service) if is_undone else None
 
 
 def list_domain_rows(document: Document) -> list[DomainRow]:

@@ -14,6 +14,7 @@ from standfast.conf.edit.element_paths import get_display_name, iter_located_chi
 from standfast.conf.edit.fence_edits import add_unfencing
 from standfast.conf.edit.named_edits import list_located
 from standfast.conf.edit.resource_edits import set_resource
+from standfast.conf.edit.service_edits import rename_dependents
 from standfast.conf.syntax.document import Document, Element
 from standfast.conf.syntax.service_elements import CLONE, GROUPS, RULE_ELEMENTS
 from standfast.console.composer.domains import (
@@ -234,9 +235,12 @@ def apply_submission(
     attributes = {name: value for name, value in values.items() if name != CHECK_INTERVAL}
     if subject.place:
         changed = select_changed_values(form.fields, attributes)
+        element = locate_element(document, subject.place).element
         if "attribute" in changed:
-            refuse_used_health_check(document, locate_element(document, subject.place).element)
-        edited = redirect_endpoints(document, locate_element(document, subject.place).element, changed)
+            refuse_used_health_check(document, element)
+        edited = redirect_endpoints(document, element, changed)
+        if subject.kind in GROUPS and changed.get("name"):
+            edited = rename_dependents(edited, element, changed["name"])
         edited = set_attributes(edited, subject.place, changed, typed.forgotten)
     else:
         edited = add_element(document, subject.into, _get_section_path(subject), subject.kind, attributes)

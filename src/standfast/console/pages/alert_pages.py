@@ -11,12 +11,14 @@ from standfast.console.http_errors import RequestError
 from standfast.console.pages.page_rendering import render_page
 from standfast.console.web.request_context import RequestContext
 from standfast.console.work.alert_routing import list_cluster_receivers
+from standfast.console.work.hooks import Hook
 
 _ENCRYPTIONS = {
     Protection.STARTTLS: "STARTTLS",
     Protection.TLS: "Implicit TLS",
     Protection.NONE: "none",
 }
+_SHOWN_URL_CHARS = 4  # the rest of a webhook's path may be its secret
 
 
 async def show_alert_settings(visit: RequestContext) -> Response:
@@ -40,6 +42,11 @@ async def save_email_settings(visit: RequestContext) -> Response:
     )
     before = ""
     try:
+        if typed.port < 0:
+            raise RequestError(
+                f'"{port}" is not a valid port; enter a number up to 65535, or leave it empty',
+                code="mail-settings",
+            )
         visit.console.mail.save_settings(typed)
         if "test" in fields:
             before = "the settings were saved, but "
@@ -65,6 +72,31 @@ async def test_hook(visit: RequestContext) -> Response:
     visit.audit_action = f"test the webhook {key}"
     await visit.console.hooks.send_test(key)
     return visit.redirect("/alerts?tested=yes")
+
+
+async def confirm_hook_removal(visit: RequestContext) -> Response:
+    """Ask whether to remove a webhook."""
+    hook = visit.console.hooks.get(visit.path_params["hook"])
+    return render_page(
+        visit,
+        "confirm.html",
+        here="alerts",
+        title=f"Remove the webhook {_label_hook(hook)}",
+        found=None,
+        notes=("It receives no further alerts from this console. To add it again, you need its full URL.",),
+        acknowledgement="",
+        verb="Remove",
+        action=f"/alerts/hooks/{hook.id}/remove",
+        back="/alerts",
+    )
+
+
+def _label_hook(hook: Hook) -> str:
+    """Return the host of a webhook with the end of its path and query."""
+    url = urlsplit(hook.url)
+    rest = f"{url.path}{url.query and '?'}{url.query}".strip("/")
+    dots = "…" if len(rest) > _SHOWN_URL_CHARS else ""
+    return f"{url.netloc.rpartition('@')[2]}/{dots}{rest[-_SHOWN_URL_CHARS:]}"
 
 
 def _parse_encryption(text: str) -> Protection:
@@ -105,7 +137,7 @@ def _render_alerts_page(
         usual_ports=PORTS,
         hook_formats=tuple(HookFormat),
         hooks=visit.console.hooks.all(),
-        hosts={hook.id: urlsplit(hook.url).hostname for hook in visit.console.hooks.all()},
+        labels={hook.id: _label_hook(hook) for hook in visit.console.hooks.all()},
         cluster_receivers=receivers,
         shared_hooks={
             hook.id: list_notifying_clusters(make_webhook_key(hook.url)) for hook in console.hooks.all()

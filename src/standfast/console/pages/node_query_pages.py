@@ -23,7 +23,7 @@ from standfast.console.pages.node_queries import (
     run_json_query,
     run_read_only_command,
 )
-from standfast.console.pages.page_rendering import get_requested_cluster, render_cluster_tab
+from standfast.console.pages.page_rendering import get_requested_cluster, render_cluster_tab, render_page
 from standfast.console.pages.paging import select_page
 from standfast.console.pages.timeline import (
     SPANS,
@@ -210,6 +210,12 @@ async def _fetch_report(visit: RequestContext, since: str) -> tuple[TimelineRepo
     return None if report is None else prepare_report(report, get_requested_cluster(visit).status), error
 
 
+def show_timeline_header(visit: RequestContext, layout: str) -> Response:
+    """Show the cluster's current health above a timeline, which the browser keeps as it was loaded."""
+    cluster = get_requested_cluster(visit)
+    return render_page(visit, "cluster_frame.html", layout=layout, cluster=cluster, tab="History")
+
+
 async def show_timeline(visit: RequestContext) -> Response:
     """Show the cluster's timeline."""
     query = visit.request.query_params
@@ -222,7 +228,7 @@ async def show_timeline(visit: RequestContext) -> Response:
         visit,
         "timeline.html",
         "History",
-        has_heartbeat=True,
+        has_live_header=True,
         search=search,
         since=since,
         spans=SPANS,

@@ -99,8 +99,11 @@ _CLUSTER = (
     Endpoint("GET", f"{ONE}/nodes/{{node}}/fenced", Right.VIEW, node_query_pages.explain_fencing),
     Endpoint("GET", f"{ONE}/story", Right.VIEW, node_query_pages.show_timeline),
     Endpoint(
-        "GET", f"/live{ONE}/story", Right.VIEW, make_live_update_handler(lambda *_: Response(), Right.VIEW)
-    ),  # only heartbeats
+        "GET",
+        f"/live{ONE}/story",
+        Right.VIEW,
+        make_live_update_handler(node_query_pages.show_timeline_header, Right.VIEW),
+    ),
     Endpoint("GET", f"{ONE}/do/{{action}}", Right.VIEW, action_pages.show_confirmation),
     Endpoint("POST", f"{ONE}/do/{{action}}", Right.VIEW, action_pages.start_action),
 )
@@ -120,6 +123,7 @@ _ALERTS = (
     ),
     Endpoint("POST", "/alerts/hooks", _ADMIN, alert_pages.add_hook),
     Endpoint("POST", "/alerts/hooks/{hook}/test", _ADMIN, alert_pages.test_hook),
+    Endpoint("GET", "/alerts/hooks/{hook}/remove", _ADMIN, alert_pages.confirm_hook_removal),
     Endpoint(
         "POST",
         "/alerts/hooks/{hook}/remove",

@@ -31,6 +31,8 @@ SPANS = (("6h", "6 hours"), ("24h", "24 hours"), ("7d", "7 days"), ("30d", "30 d
 TICKS_MAX = 6
 LANES_MAX = 30  # for services; of more, those with the most downtime are drawn
 LETTER_PERCENT = 1.0  # the width of a letter in a lane; a label that does not fit is left to the tooltip
+NARROW_LETTER_PERCENT = 2.8  # the same on a small screen
+VISIBLE_MS = 50  # less would be shown as "0.0 s"
 QUIET_MS = 1000  # a shorter total downtime is not highlighted
 _STEPS_MS = [
     10_000,
@@ -55,6 +57,11 @@ class LaneSegment(Struct, frozen=True, kw_only=True):
     state: str  # up, down, planned, degraded or unknown
     label: str
     text: str
+
+    @property
+    def is_tight(self) -> bool:
+        """Whether the label fits only on a wide screen."""
+        return self.width <= (len(self.label) + 1) * NARROW_LETTER_PERCENT
 
 
 class Lane(Struct, frozen=True, kw_only=True):
@@ -186,9 +193,11 @@ def _summarize_lane(report: TimelineReport, row: TimelineRow, degraded_ms: int) 
     """Return for how long a service or node was down, degraded or in an unknown state."""
     down_ms = sum(segment.until_ms - segment.from_ms for segment in row.stretches if not segment.is_up)
     unplanned_ms = _sum_unplanned_ms(row)
-    word = f"{'down' if unplanned_ms else 'planned'} {format_duration(down_ms)}" if down_ms else "no downtime"
-    if min(unplanned_ms, down_ms - unplanned_ms) >= QUIET_MS:
-        word = f"down {format_duration(unplanned_ms)}, planned {format_duration(down_ms - unplanned_ms)}"
+    word = f"planned {format_duration(down_ms)}" if down_ms else "no downtime"
+    if unplanned_ms:
+        planned_ms = down_ms - unplanned_ms
+        word = f"down {format_duration(unplanned_ms)}"
+        word += f", planned {format_duration(planned_ms)}" if planned_ms >= VISIBLE_MS else ""
     if degraded_ms:
         word = f"{f'{word}, ' if down_ms else ''}degraded {format_duration(degraded_ms)}"
     unknown_ms = _sum_unknown_ms(report, row.name)

@@ -16,8 +16,10 @@ from standfast.console.pages.badges import Badge, get_storage_badge, label_servi
 from standfast.console.pages.timeline import QUIET_MS, TimelineReport, contains_words, is_uncertain
 from standfast.ids import ServiceName
 from standfast.ledger.absences import Absence
+from standfast.ledger.incident_text import describe_incident_cause
 from standfast.ledger.incidents import Incident, build_incidents
 from standfast.ledger.isolation import NO_QUORUM, get_known_end_ms
+from standfast.ledger.line_fields import format_operation
 from standfast.ledger.origins import CAUSE_MS, complete_report
 from standfast.ledger.outage_shares import OutageShare
 from standfast.ledger.report import (
@@ -31,6 +33,7 @@ from standfast.ledger.report import (
 from standfast.ledger.storage_periods import StoragePeriod
 from standfast.ledger.unknown_time import MAINTENANCE, UnknownPeriod
 from standfast.text import format_duration
+from standfast.wire.ledger import RequestKind
 
 EVENTS_PER_PAGE = 100
 EFFECTS_MAX = 10  # shown in one entry; a search finds the others
@@ -111,12 +114,14 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
         elif events := _list_incident_events(incident, report):
             yield replace(
                 events[0],
+                at_ms=incident.from_ms,
                 effects=tuple(events[1:]),
                 is_incident=not incident.is_planned,
                 services=frozenset(incident.services),
             )
     yield from _iter_lock_and_config_events(report)
-    for action, following in zip_longest(report.deeds, report.deeds[1:]):
+    actions = _merge_fencing_results(report.deeds)
+    for action, following in zip_longest(actions, actions[1:]):
         if not action.is_config_change and (action in caused or not _is_preparation(action, following)):
             event = _build_operator_event(action, caused.get(action, ()), report)
             yield replace(event, effects=(*event.effects, *unmonitored.get(action, ())))
@@ -124,14 +129,20 @@ def _iter_events(report: TimelineReport) -> Iterator[Event]:
 
 def _list_incident_events(incident: Incident, report: TimelineReport) -> list[Event]:
     """Return the events of an incident, beginning with the one that names its cause."""
-    events = list(map(_build_fencing_event, incident.fencings))
-    fencings = {fencing.node: fencing for fencing in incident.fencings}
+    fencings = {fencing.node: fencing for fencing in incident.fencings if fencing.was_attempted}
+    events = [_build_fencing_event(fencing) for fencing in incident.fencings if fencing.was_attempted]
     for loss in incident.quorum_losses:
         events += _list_quorum_events(loss, report)
     for absence in incident.absences:
         event, fencing = _build_absence_event(absence, report), fencings.get(absence.node)
         if fencing is None or fencing.ended_ms is not None:  # until then the node is lost, not offline
             events.append(replace(event, why="") if fencing and absence.why == fencing.why else event)
+    reasons = {absence.why for absence in incident.absences}
+    events += (
+        _build_fencing_event(replace(fencing, why="") if fencing.why in reasons else fencing)
+        for fencing in incident.fencings
+        if not fencing.was_attempted
+    )
     for period in incident.storage:
         events.append(
             replace(_build_storage_event(period, report.until_ms), why="" if events else period.why)
@@ -153,6 +164,11 @@ def _list_incident_events(incident: Incident, report: TimelineReport) -> list[Ev
         first = next((outage for outage in downtimes if outage.service == root.service), downtimes[0])
         downtimes.remove(first)
         events.insert(0, _build_outage_event(first))
+    elif len({absence.node for absence in incident.absences}) > 1:  # no single event names the cause
+        badge = Badge("busy", "Planned") if incident.is_planned else Badge("bad", "Nodes offline")
+        events.insert(
+            0, Event(at_ms=incident.from_ms, subject="", text=describe_incident_cause(incident), badge=badge)
+        )
     return [*events, *_build_effects(downtimes)]
 
 
@@ -176,6 +192,24 @@ def _find_maintenance_request(unknown: Event, actions: Sequence[OperatorAction])
         return None
     near = (action for action in reversed(actions) if 0 <= unknown.at_ms - action.at_ms <= CAUSE_MS)
     return next((action for action in near if not action.refusal and not action.is_config_change), None)
+
+
+def _merge_fencing_results(actions: Sequence[OperatorAction]) -> list[OperatorAction]:
+    """Return one request for each manual fencing, whose command reports the result with a second request."""
+    merged: list[OperatorAction] = []
+    for action in actions:
+        has_failed = action.operation == format_operation(RequestKind.RECORD_FAILED_FENCING, action.subject)
+        if not has_failed and action.operation != format_operation(
+            RequestKind.RECORD_FENCING, action.subject
+        ):
+            merged.append(action)
+            continue
+        if merged and _is_preparation(merged[-1], action):
+            request = merged.pop()
+        else:  # without quorum, the fencing was not announced
+            request = replace(action, operation=f"fence {action.subject}")
+        merged.append(replace(request, refusal="the fencing failed") if has_failed else request)
+    return merged
 
 
 def _is_preparation(action: OperatorAction, following: OperatorAction | None) -> bool:
@@ -337,6 +371,8 @@ def _build_outage_event(outage: Outage, *, has_cause: bool = True) -> Event:
     if outage.wanted:
         text = f"{'ran' if is_over else 'has run'} {outage.running} of {outage.wanted} copies {lasted}"
         badge = Badge("warn", "Degraded")
+    elif outage.is_planned and outage.target and outage.end_request not in ("", outage.request):
+        text = f"was stopped {lasted}, and then started on {outage.target}"
     elif outage.is_planned and outage.source and outage.target and outage.source != outage.target:
         text = f"moved from {outage.source} to {outage.target}, and {text}"
     elif outage.is_planned:

@@ -17,6 +17,7 @@ from standfast.console.work.task import Step, Task, TaskState
 from standfast.console.work.tasks import (
     DONE,
     RESTARTED,
+    ResultCheck,
     RunningTask,
     TaskManager,
     TaskOutcome,
@@ -128,6 +129,7 @@ class BatchRunner(Struct, eq=False):
         is_at_once: bool,
         action: str = "",
         target: str = "",
+        check: ResultCheck | None = None,
     ) -> Task:
         """Start a batch as a task; `action` and `target` are as in Task. Raises ForbiddenError."""
         for turn in batch_commands:
@@ -163,6 +165,7 @@ class BatchRunner(Struct, eq=False):
             action=action,
             target=target,
             is_cancellable=not is_at_once and not any(turn.returns for turn in batch_commands),
+            check=check,
         )
 
     def settle_interrupted_batches(self) -> None:

@@ -18,7 +18,7 @@ from standfast.console.nodes.clusters import ClusterRegistry
 from standfast.console.nodes.connection import OUTPUT_CHARS_MAX, NodeConnection, collect_command_output
 from standfast.console.work.task import Task, TaskState
 from standfast.console.work.task_access import format_masked_command
-from standfast.console.work.tasks import RunningTask, TaskManager, TaskOutcome
+from standfast.console.work.tasks import ResultCheck, RunningTask, TaskManager, TaskOutcome
 from standfast.wire.management.bulk import is_bulk_capable
 from standfast.wire.management.ricci import CommandExited, InterruptCommand, Output, Right, RunCommand
 from standfast.wire.protocol_versions import SAFE_DEFAULTS_SINCE
@@ -54,6 +54,7 @@ class CommandRunner:
         node: str = "",
         stdin: str = "",
         title: str = "",
+        check: ResultCheck | None = None,
     ) -> Task:
         """Begin a command as a task, whose `title` defaults to the command; raises RequestError."""
         call = build_command_call(arguments, asker, stdin)
@@ -76,6 +77,7 @@ class CommandRunner:
             token_id=asker.token_id,
             node=node,
             is_cancellable=is_cancellable,
+            check=check,
         )
 
     async def run_streaming(

@@ -46,6 +46,12 @@ class WebhookManager:
         """Return all webhooks."""
         return tuple(self._hooks.all().values())
 
+    def get(self, key: str) -> Hook:
+        """Return a webhook; raises NotFoundError."""
+        if (hook := self._hooks.get(key)) is None:
+            raise NotFoundError(f'unknown webhook "{key}"', code="hook-unknown")
+        return hook
+
     def add(self, url: str, kind: str = HookFormat.AUTO, proxy: str = "") -> Hook:
         """Add a webhook, or return an identical one that exists; raises RequestError."""
         if not webhook_delivery.is_webhook_url(url):
@@ -66,14 +72,11 @@ class WebhookManager:
 
     def remove(self, key: str) -> None:
         """Remove a webhook; raises NotFoundError."""
-        if not self._hooks.remove(key):
-            raise NotFoundError(f'unknown webhook "{key}"', code="hook-unknown")
+        self._hooks.remove(self.get(key).id)
 
     async def send_test(self, key: str) -> None:
         """Send a test notification to a webhook; raises NotFoundError, or NodeError if delivery fails."""
-        hook = self._hooks.get(key)
-        if hook is None:
-            raise NotFoundError(f'unknown webhook "{key}"', code="hook-unknown")
+        hook = self.get(key)
         news = make_test_notification("This is a test of Standfast's console.", time.time_ns() // 1_000_000)
         fault = await asyncio.to_thread(webhook_delivery.post_webhook, hook, [news])
         self._record_delivery_result(hook, fault)

@@ -10,7 +10,7 @@ from standfast.console.http_errors import NodeError
 from standfast.console.nodes.connection import OUTPUT_CHARS_MAX
 from standfast.console.work.commands import CommandRunner, Requester, build_command_call
 from standfast.console.work.task import Step, Task, TaskState
-from standfast.console.work.tasks import RunningTask, TaskManager, TaskOutcome, summarize_steps
+from standfast.console.work.tasks import ResultCheck, RunningTask, TaskManager, TaskOutcome, summarize_steps
 from standfast.decoding import UnreadableError, from_json
 from standfast.wire.management.bulk import BulkOutput, StepState
 
@@ -46,6 +46,7 @@ def start_service_batch(
     title: str,
     action: str,
     target: str,
+    check: ResultCheck | None = None,
 ) -> Task:
     """Start the command as a task that can be cancelled; `action` and `target` are as in Task. Raises RequestError."""
     call = build_command_call(batch.arguments, asker, batch.stdin)
@@ -85,6 +86,7 @@ def start_service_batch(
         action=action,
         target=target,
         is_cancellable=True,
+        check=check,
     )
 
 

@@ -44,6 +44,9 @@ DONE = TaskOutcome(TaskState.DONE)
 Work = Callable[["RunningTask"], Awaitable[TaskOutcome]]
 """The body of a task. Raises NodeError if a node fails."""
 
+ResultCheck = Callable[["RunningTask", TaskOutcome], Awaitable[TaskOutcome]]
+"""Compares the cluster with what a task was meant to achieve, and returns the task's final outcome."""
+
 
 class RunningTask:
     """A running task. Its output is published immediately and written to disk shortly afterwards."""
@@ -156,8 +159,14 @@ class TaskManager:
         action: str = "",
         target: str = "",
         is_cancellable: bool = False,
+        check: ResultCheck | None = None,
     ) -> Task:
         """Start `work` as a new task, whose output requires `permissions`; raises TooManyRequestsError."""
+
+        async def work_and_check(progress: RunningTask) -> TaskOutcome:
+            outcome = await work(progress)
+            return await check(progress, outcome) if check else outcome
+
         if len(self._running) >= RUNNING_MAX:
             raise TooManyRequestsError(
                 f"{RUNNING_MAX} tasks are already running; wait for one to finish", code="task-many"
@@ -180,7 +189,7 @@ class TaskManager:
         self._save_task(task)
         self.last_started.set(task.id)
         self._delete_old_tasks()
-        self._spawn_task(RunningTask(task, self._save_task, self._save_output), work)
+        self._spawn_task(RunningTask(task, self._save_task, self._save_output), work_and_check)
         return task
 
     async def cancel(self, key: str, account: str) -> Task:

@@ -131,6 +131,10 @@ _OTHERS: Mapping[str, ElementDescription] = {
             "ordered": ("Prefer the available node with the highest priority", "0"),
             "restricted": ("Run services only on these nodes, and stop them if none is available", "0"),
             "nofailback": ("Do not fail back when a preferred node rejoins", "0"),
+            "replaces": (
+                "The domain to which the console returns a service when it removes its constraints",
+                "",
+            ),
         },
     ),
     "failoverdomain/failoverdomainnode": ElementDescription(

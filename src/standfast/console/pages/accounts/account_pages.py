@@ -62,7 +62,7 @@ async def set_permissions(visit: RequestContext) -> Response:
 async def reset_password(visit: RequestContext) -> Response:
     """Give a user another password."""
     await operations.reset_password(visit, (await visit.read_form()).get("password", ""))
-    return visit.redirect("/users")
+    return visit.redirect(f"/users/{quote_path_segment(visit.path_params['user'])}?password=changed")
 
 
 async def show_account(visit: RequestContext) -> Response:
@@ -74,7 +74,7 @@ async def set_password(visit: RequestContext) -> Response:
     """Change one's own password."""
     fields = await visit.read_form()
     await operations.change_own_password(visit, fields.get("old", ""), fields.get("new", ""))
-    return visit.redirect("/account")
+    return visit.redirect("/account?password=changed")
 
 
 async def add_token(visit: RequestContext) -> Response:
@@ -121,6 +121,7 @@ def _render_with_roles(visit: RequestContext, template: str, here: str, **values
         template,
         layout=WHOLE,
         here=here,
+        has_new_password=visit.request.query_params.get("password") == "changed",
         words=RIGHTS,
         roles=ROLES,
         find_role=find_role,

@@ -56,6 +56,7 @@ class ActionField(Struct, frozen=True, kw_only=True):
     choices: Mapping[str, str] = {}
     hint: str = ""
     is_required: bool = False
+    is_free_text: bool = False  # it may begin with "-", because the command gets it after "="
 
 
 class Action(Struct, frozen=True, kw_only=True):
@@ -99,6 +100,11 @@ class Action(Struct, frozen=True, kw_only=True):
     def has_form(self) -> bool:
         """Whether the fields are entered on a page of their own, before the confirmation."""
         return any(field.is_required for field in self.fields)
+
+    @property
+    def statements(self) -> tuple[str, ...]:
+        """What the confirmation says, apart from the predicted effects."""
+        return self.title, self.acknowledgement, *self.notes
 
     def allowed(self, rights: frozenset[Right]) -> bool:
         """Whether these permissions allow the action."""

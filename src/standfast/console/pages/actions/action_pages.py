@@ -1,4 +1,8 @@
-"""Pages that confirm a single or bulk action, start it as a task, and show the progress of tasks."""
+"""Pages that confirm a single or bulk action, start it as a task, and show the progress of tasks.
+
+A confirmation submits the digest of the plan that it shows. The action is planned again, and starts only if the digest
+is the same. A plan that a node prints as text is not compared: its command repeats the checks itself.
+"""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -14,7 +18,7 @@ from standfast.console.pages.actions import cluster_actions as actions
 from standfast.console.pages.actions.action import Action, Values, build_forced_action, build_preview
 from standfast.console.pages.actions.ban_actions import map_ban_actions
 from standfast.console.pages.actions.clone_actions import list_clone_actions
-from standfast.console.pages.actions.consequences import PredictedEffects
+from standfast.console.pages.actions.consequences import PredictedEffects, identify_plan
 from standfast.console.pages.actions.problem_actions import find_acknowledgement_action
 from standfast.console.pages.actions.service_actions import list_service_actions
 from standfast.console.pages.actions.storage_actions import list_storage_actions
@@ -26,30 +30,49 @@ from standfast.console.pages.template_functions import cluster_url, node_url, se
 from standfast.console.web.request_context import RequestContext
 from standfast.console.web.task_cancellation import cancel_requested_task
 from standfast.console.work.batches import BatchCommand
+from standfast.console.work.planned_placement import PlannedPlacement
 from standfast.console.work.service_batches import start_service_batch
 from standfast.console.work.task import TaskState
+from standfast.console.work.tasks import ResultCheck
 
 PLAN_S = 12.0
 PLANS_AT_ONCE = 4
 CHECKS_S = 50.0  # for dry runs that probe all nodes; below the 60 s timeout of reverse proxies
 TICK = "on:"  # prefix of the selection checkboxes
+_PLACING_KEYS = (
+    "start",
+    "move",
+    "restart",
+    "ban",
+    "drain",
+    "undrain",
+)  # done only if services run as planned
 
 
 async def show_confirmation(visit: RequestContext) -> Response:
     """Ask for the action's input, if any. Then show its predicted effects and ask for confirmation."""
     query = visit.request.query_params
     action = _get_requested_action(visit, query)
-    values = {field.name: query.get(field.name, "").strip() for field in action.fields}
     is_previewed = not action.has_form or "preview" in query
     if is_previewed:
-        _validate_fields(action, values)
+        _validate_fields(action, query)
     found = await _predict_effects(visit, action) if is_previewed and action.preview else None
-    if found and found.losses and not found.refusal and "--force" not in action.arguments:
-        found = replace(found, refusal=describe_loss_refusal(found.losses))  # only its preview was forced
+    return _render_confirmation(visit, action, query, found, is_previewed=is_previewed)
+
+
+def _render_confirmation(
+    visit: RequestContext,
+    action: Action,
+    fields: Mapping[str, str],
+    found: PredictedEffects | None,
+    *,
+    is_previewed: bool = True,
+) -> Response:
+    values = {field.name: fields.get(field.name, "").strip() for field in action.fields}
     refusal = found.refusal if found else ""
     can_force = "--force" in refusal and build_forced_action(get_requested_cluster(visit), action) is not None
     is_rejected = action.has_form and refusal and not can_force
-    if query.get("force"):
+    if fields.get("force"):
         values.setdefault("force", "yes")
     return render_page(
         visit,
@@ -58,6 +81,8 @@ async def show_confirmation(visit: RequestContext) -> Response:
         operation=action,
         entered=values,
         found=found,
+        plan=identify_plan(action.statements, found),
+        is_outdated=visit.request.method == "POST",
         can_force=can_force,
         action=f"{cluster_url(visit.cluster, 'do')}/{action.key}",
         back=_build_return_url(visit, action),
@@ -73,6 +98,13 @@ async def start_action(visit: RequestContext) -> Response:
     _validate_fields(action, fields)
     if action.acknowledgement and fields.get("oath") != "yes":
         raise RequestError(f'confirmation required: "{action.acknowledgement}"', code="oath-missing")
+    found = None
+    if "plan" in fields:
+        found = await _predict_effects(visit, action) if "--json" in action.preview else None
+        if fields["plan"] != identify_plan(action.statements, found):
+            if found is None and action.preview:
+                found = await _predict_effects(visit, action)
+            return _refuse_outdated_plan(visit, _render_confirmation(visit, action, fields, found))
     if action.followed_by:
         commands = [
             BatchCommand(arguments=part.arguments, about=part.node, what=part.command, node=part.node)
@@ -83,9 +115,28 @@ async def start_action(visit: RequestContext) -> Response:
         )
     else:
         task = visit.console.commands.start_task(
-            visit.cluster, action.arguments, visit.requester, node=action.node, title=action.title
+            visit.cluster,
+            action.arguments,
+            visit.requester,
+            node=action.node,
+            title=action.title,
+            check=_build_result_check(visit, action.key, found),
         )
     return visit.redirect(f"/tasks/{task.id}")
+
+
+def _refuse_outdated_plan(visit: RequestContext, confirmation: Response) -> Response:
+    """Return the confirmation of the new plan as the refusal of the request."""
+    visit.audit_outcome, confirmation.status_code = "plan-changed", ConflictError.status
+    return confirmation
+
+
+def _build_result_check(
+    visit: RequestContext, key: str, found: PredictedEffects | None
+) -> ResultCheck | None:
+    if key not in _PLACING_KEYS or found is None or not found.placement:
+        return None
+    return PlannedPlacement(visit.console.clusters, visit.console.changes, found.placement).check
 
 
 def _get_requested_action(visit: RequestContext, fields: Mapping[str, str]) -> Action:
@@ -132,8 +183,10 @@ def _validate_fields(action: Action, values: Values) -> None:
             problem = "is required" if field.is_required else ""
         elif field.choices and value not in field.choices:
             problem = f'cannot be "{value}"; reload the page to see the current choices'
-        elif value.startswith("-") or not value.isprintable():
-            problem = 'must not begin with "-" or contain control characters'
+        elif not value.isprintable():
+            problem = "must not contain control characters"
+        elif value.startswith("-") and not field.is_free_text:
+            problem = 'must not begin with "-"'
         if problem:
             raise RequestError(f'the field "{field.label}" {problem}', code="form-field")
 
@@ -141,7 +194,10 @@ def _validate_fields(action: Action, values: Values) -> None:
 async def _predict_effects(visit: RequestContext, action: Action) -> PredictedEffects:
     """Run the action's dry runs. A plan without a JSON form is shown as the node prints it."""
     if "--json" in action.preview:
-        return await predict_consequences(visit, action.preview, PLAN_S)
+        found = await predict_consequences(visit, action.preview, PLAN_S)
+        if found.losses and not found.refusal and "--force" not in action.arguments:
+            return replace(found, refusal=describe_loss_refusal(found.losses))  # only its preview was forced
+        return found
     texts = []
     for part in (action, *action.followed_by):
         result = await run_read_only_command(visit, part.preview, node=part.node, within_s=CHECKS_S)
@@ -202,6 +258,20 @@ async def show_bulk_confirmation(visit: RequestContext) -> Response:
         fields = _build_resume_fields(visit, fields["resume"])
     key, several = fields.get("do", ""), _plan_requested_action(visit, fields)
     several, found = await _predict_bulk_effects(visit, several, key, fields.get("target", ""))
+    return _render_bulk_confirmation(visit, several, fields, found)
+
+
+def _identify_bulk_plan(several: bulk_actions.BulkAction, found: PredictedEffects | None) -> str:
+    return identify_plan((*several.subjects, *several.impact), found)
+
+
+def _render_bulk_confirmation(
+    visit: RequestContext,
+    several: bulk_actions.BulkAction,
+    fields: Mapping[str, str],
+    found: PredictedEffects | None,
+) -> Response:
+    key = fields.get("do", "")
     obstacles = (found.refusal, *(outcome.text for outcome in found.skipped)) if found else ()
     return render_page(
         visit,
@@ -211,6 +281,8 @@ async def show_bulk_confirmation(visit: RequestContext) -> Response:
         and bulk_actions.force_bulk_action(get_requested_cluster(visit), key, several) is not None,
         several=several,
         key=key,
+        plan=_identify_bulk_plan(several, found),
+        is_outdated=visit.request.method == "POST",
         selection={name: value for name, value in fields.items() if name != "target"},
         target=fields.get("target", ""),
         found=found and bulk_actions.describe_other_nodes(found, fields.get("node", "")),
@@ -235,7 +307,7 @@ async def _predict_bulk_effects(
         plans = [build_preview(("standfast", "node", "standby", node)) for node in several.subjects]
         if losses := [loss for found in await _predict_separately(visit, plans) for loss in found.losses]:
             if several.is_forced:
-                return replace(several, notes=(*several.notes, *(loss.text for loss in losses))), None
+                return replace(several, impact=(*several.impact, *(loss.text for loss in losses))), None
             return several, PredictedEffects(refusal=describe_loss_refusal(losses))
     return several, None
 
@@ -253,12 +325,20 @@ async def _predict_separately(
 
 
 async def start_bulk_action(visit: RequestContext) -> Response:
-    """Start the action and redirect to its task page."""
-    fields = await visit.read_form()
+    """Start the action for the listed nodes or services, never for a filter, and redirect to its task page."""
+    form = await visit.read_form()
+    fields = {name: form[name] for name in form if name in ("do", "target", "force") or name.startswith(TICK)}
+    fields["selection"] = "yes"
     several = _plan_requested_action(visit, fields)
     visit.audit_action = several.title + (" with --force" if several.is_forced else "")
-    if several.is_forced and fields.get("oath") != "yes":
+    if several.is_forced and form.get("oath") != "yes":
         raise RequestError("confirmation required: data may be lost", code="oath-missing")
+    found = None
+    if "plan" in form:
+        several, found = await _predict_bulk_effects(visit, several, fields["do"], fields.get("target", ""))
+        if form["plan"] != _identify_bulk_plan(several, found):
+            return _refuse_outdated_plan(visit, _render_bulk_confirmation(visit, several, fields, found))
+    check = _build_result_check(visit, fields["do"], found)
     if several.batch:
         task = start_service_batch(
             visit.console.commands,
@@ -269,6 +349,7 @@ async def start_bulk_action(visit: RequestContext) -> Response:
             title=several.title,
             action=fields["do"],
             target=fields.get("target", ""),
+            check=check,
         )
         return visit.redirect(f"/tasks/{task.id}")
     task = visit.console.series.start(
@@ -279,6 +360,7 @@ async def start_bulk_action(visit: RequestContext) -> Response:
         is_at_once=several.way.is_at_once,
         action="" if fields["do"] == "reboot" else fields["do"],  # a rollout continues without the console
         target=fields.get("target", ""),
+        check=check,
     )
     return visit.redirect(f"/tasks/{task.id}")
 

@@ -128,7 +128,7 @@ ALL_SERVICES_KEYS = ("freeze", "unfreeze")  # without a selection, these apply t
 
 
 class BulkAction(Struct, frozen=True, kw_only=True):
-    """A planned bulk action. `notes` describes its effects.
+    """A planned bulk action. `impact` is what it means for the cluster now, and `notes` how it proceeds.
 
     It is one `batch` for all services, or `commands` for nodes.
     """
@@ -136,6 +136,7 @@ class BulkAction(Struct, frozen=True, kw_only=True):
     way: BulkActionKind
     title: str
     notes: tuple[str, ...]
+    impact: tuple[str, ...] = ()
     batch: ServiceBatch | None = None
     commands: tuple[BatchCommand, ...] = ()
     targets: tuple[str, ...] = ()  # the nodes to which services can be moved
@@ -170,7 +171,8 @@ def plan_bulk_node_action(cluster: ClusterPicture, key: str, names: Collection[s
         way=way,
         title=f"{way.title} {format_names(meant)}",
         commands=commands,
-        notes=(*impact, way.note, *_describe_skipped([node.name for node in chosen], meant)),
+        impact=impact,
+        notes=(way.note, *_describe_skipped([node.name for node in chosen], meant)),
     )
 
 

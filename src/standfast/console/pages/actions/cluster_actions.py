@@ -207,7 +207,9 @@ def _build_standby_action(name: str, reason: str) -> Action:
     if reason:
         command = ("standfast", "node", "standby", name, f"--reason={reason}", "--yes")
         action = replace(action, arguments=command, forecast=action.preview)
-    return replace(action, fields=(ActionField(name="reason", label="Reason", hint="Optional"),))
+    return replace(
+        action, fields=(ActionField(name="reason", label="Reason", hint="Optional", is_free_text=True),)
+    )
 
 
 def _iter_node_actions(

@@ -5,6 +5,7 @@ Pure.
 
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
+from hashlib import sha256
 
 from msgspec import Struct, json
 from msgspec.structs import replace
@@ -30,7 +31,7 @@ class ServiceEffect(Struct, frozen=True):
     badge: Badge  # its word is "moves", "stops", ...
     place: str = ""
     because: str = ""
-    moves_to: str = ""  # the new node, if a dry run of an operation moves the service
+    target: str = ""  # the node on which it runs afterwards
     interrupted_on: str = ""  # the node on which a dry run of an operation stops or restarts it
     is_rolling: bool = False  # a copy that is changed only while the other copies run
 
@@ -85,6 +86,11 @@ class PredictedEffects(Struct, frozen=True, kw_only=True):
     losses: tuple[Loss, ...] = ()  # for which the action needs a force
     skipped: tuple[StepOutcome, ...] = ()  # the services of a bulk action that the cluster would refuse
 
+    @property
+    def placement(self) -> dict[str, str]:
+        """The node on which each service is to run, by short name. Clones are omitted: they elect their primaries."""
+        return {effect.service: effect.target for effect in self.effects if effect.target and not effect.role}
+
 
 class _ChangeOutput(Struct, frozen=True):
     """The JSON output of the commands that change bans or several services, or edit cluster.conf."""
@@ -97,6 +103,19 @@ class _ChangeOutput(Struct, frozen=True):
     code: str | int = ""  # with `text`, the error of a service command
     text: str = ""
     services: tuple[StepOutcome, ...] = ()
+
+
+def identify_plan(statements: Iterable[str], found: PredictedEffects | None) -> str:
+    """Return a digest of what a confirmation states and predicts. Estimated times and explanations do not count."""
+    if found is None or found.text:
+        found = PredictedEffects()
+    effects = [
+        (effect.service, effect.badge.word, effect.interrupted_on, effect.target) for effect in found.effects
+    ]
+    losses = [loss.service for loss in found.losses]
+    return sha256(
+        json.encode((sorted(statements), sorted(effects), sorted(losses), bool(found.refusal)))
+    ).hexdigest()
 
 
 def parse_dry_run_output(output: str, errors: str) -> PredictedEffects:
@@ -130,7 +149,11 @@ def build_plan_effects(answer: Moves | Forecasts | Plan) -> PredictedEffects:
             notes = tuple(objection.describe("this node") for objection in objections)
             return PredictedEffects(
                 effects=tuple(
-                    replace(_describe_move(move), interrupted_on="" if move.keeps_running else move.source)
+                    replace(
+                        _describe_move(move),
+                        interrupted_on="" if move.keeps_running else move.source,
+                        target=move.target or "",
+                    )
                     for move in moves
                 ),
                 notes=notes,
@@ -210,7 +233,6 @@ def _describe_move(move: Move) -> ServiceEffect:
         Badge("good" if keeps_running else "warn", "moves"),
         f"{move.source} → {move.target}",
         move.because,
-        move.target,
     )
 
 
@@ -225,6 +247,7 @@ def _describe_failover(fate: ServiceForecast) -> ServiceEffect:
         Badge("warn", "starts"),
         f"on {fate.target}, {after}",
         fate.because,
+        fate.target,
     )
 
 
@@ -261,6 +284,7 @@ def _describe_service_plan(each: ServicePlan) -> ServiceEffect:
         Badge(tone, word),
         " → ".join(places),
         _explain_service_plan(each),
+        each.after or "",
         is_rolling=each.order == ROLLING_ORDER,
     )
 

@@ -32,7 +32,7 @@ def find_acknowledgement_action(
         arguments=("standfast", "problem", "acknowledge", key, *options),
         fields=(
             ActionField(name="duration", label="Duration", choices=_DURATIONS, is_required=True),
-            ActionField(name="reason", label="Reason", is_required=True),
+            ActionField(name="reason", label="Reason", is_required=True, is_free_text=True),
         ),
         notes=("The problem stays visible, but raises no alert unless it becomes more severe or spreads.",),
     )

@@ -41,7 +41,9 @@ def iter_setting_actions(clone: ReplicaStatus, values: Values) -> Iterator[Actio
             node=clone.primary,
             fields=(
                 ActionField(name="setting", label="Setting", hint="work_mem", is_required=True),
-                ActionField(name="value", label="Value, or empty to reset it", hint="64MB"),
+                ActionField(
+                    name="value", label="Value, or empty to reset it", hint="64MB", is_free_text=True
+                ),
             ),
             notes=("The servers are reloaded, but not restarted.", _ACCESS_NOTE),
             has_slow_checks=True,

@@ -30,10 +30,11 @@ def list_service_actions(
     cluster: ClusterPicture, service: ServiceStatus, values: Values = NO_VALUES
 ) -> tuple[Action, ...]:
     """Return what can be done with a service now, the most likely first."""
+    repairs = _iter_failure_actions(cluster, service)
     actions = (
         *iter_state_actions(cluster, service, values.get("target", "")),
         *_iter_reload_action(service),
-        *_iter_failure_actions(cluster, service),
+        *(action for action in repairs if not service.frozen or action.key == "confirm-stopped"),
         *_iter_ban_actions(cluster, service, values),
         *iter_balancer_actions(service, values),
     )
@@ -78,7 +79,7 @@ def iter_state_actions(cluster: ClusterPicture, service: ServiceStatus, target: 
             arguments=("standfast", "service", "unfreeze", service.unfreeze_name),
             notes=("Health checks and failover resume.",),
         )
-    if service.state == "failed":
+    if service.frozen or service.state == "failed":  # the cluster would refuse the other requests
         return
     if service.state not in RUNNING if is_clone else service.owner is None and not service.idle:
         yield Action(
@@ -131,7 +132,7 @@ def iter_state_actions(cluster: ClusterPicture, service: ServiceStatus, target: 
             notes=("It stays stopped when nodes fail or join.", PERMANENT_NOTE),
             is_grave=True,
         )
-    if not service.frozen and service.state in RUNNING:
+    if service.state in RUNNING:
         yield Action(
             key="freeze",
             name=name,

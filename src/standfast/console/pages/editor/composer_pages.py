@@ -70,7 +70,8 @@ async def show_service(visit: RequestContext) -> Response:
     place = named.place if named else get_service_path(query.get("at", ""))
     if all(service.place != place for service in services.values()):  # this user has removed it
         return visit.redirect(build_editor_url(visit, SERVICES))
-    root = tree.build_resource_tree(document, place)
+    root, constraints = tree.build_resource_tree(document, place), list_constraints(document)
+    name = next(name for name, service in services.items() if service.place == place)
     return render_editor_page(
         visit,
         "composer/service.html",
@@ -78,7 +79,8 @@ async def show_service(visit: RequestContext) -> Response:
         draft,
         root=root,
         shown=place,
-        rule_texts={row.key: row.text for row in list_constraints(document)},
+        rule_texts={row.key: row.text for row in constraints},
+        attribute_rules=[row for row in constraints if row.part and row.spec.service == name],
         order=await to_thread(tree.list_start_order, document, f"{root.kind}:{root.label}"),
         moved=visit.request.query_params.get("moved", ""),
     )
@@ -166,7 +168,10 @@ async def remove_part(visit: RequestContext) -> Response:
         draft = await load_draft(visit)
         row = find_constraint(draft.document, key)
         step = f'constraint "{row.spec.service} {row.text}" removed'
-        save_edit(visit, draft, delete_constraint(draft.document, row).text, step)
+        edited = delete_constraint(draft.document, row)
+        save_edit(visit, draft, edited.text, step)
+        if place := fields.get("at"):  # on the page of its service
+            return visit.redirect(build_element_url(visit, edited, place))
         return visit.redirect(build_editor_url(visit, CONSTRAINTS))
     place = fields.get("at", "")
 

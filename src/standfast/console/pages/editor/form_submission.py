@@ -24,6 +24,7 @@ from standfast.console.web.request_context import RequestContext
 from standfast.errors import ConfError
 
 _VALUE, _TICK, _FORGET = "a:", "tick:", "forget:"  # prefixes of the names of inputs
+_UNUSABLE_ADDRESS = "I109"  # no further edit of the draft could make it valid
 _PLACEHOLDER_NAME = "not-named-yet"  # an example name could be in use
 
 
@@ -108,7 +109,10 @@ async def _validate_text(
     """Validate the edited text here, and on a node if that can add anything: only a node knows its addresses."""
     old, new = draft.document, parse_draft_text(text)
     locator = await to_thread(FindingLocator, old, new, values)
-    findings = await to_thread(find_new_findings, old, new)
+    findings = [
+        replace(finding, level=Level.ERROR) if finding.code == _UNUSABLE_ADDRESS else finding
+        for finding in await to_thread(find_new_findings, old, new)
+    ]
     messages = list(locator.locate_findings(findings, may_guess=is_complete))
     if not is_offline(visit) and (wants_warnings or locator.changes_virtual_ip):
         known = {finding.text for finding in findings}

@@ -1,25 +1,40 @@
 // Shows an action's confirmation page and its result in a dialog.
+import { morphChildren } from "./morph.js";
 import { NO_RESPONSE, postForm, reason, showFormError } from "./refusals.js";
 import { followTask } from "./tasks.js";
 import { hasUnsavedInput } from "./unsaved.js";
+
+const NO_PAGE = "The console did not respond. Nothing was changed; try again.";
 
 export function openDialogs(dialog) {
   let asked = 0;
   let isChanged = false; // the user has entered something that is not submitted yet
   let isPressedOutside = false;
-  const show = async (address, body = null, form = null) => {
+  // Errors appear in `form`. A preview updates the dialog in place, so that it swallows no input, focus or click.
+  const show = async (address, { body, form, isPreview } = {}) => {
     const number = ++asked;
+    const wasOpen = dialog.open;
     dialog.setAttribute("aria-busy", "true");
-    const answer = await (body ? postForm(address, body) : fetch(address, { headers: { accept: "text/html" } }));
-    const page = new DOMParser().parseFromString(await answer.text(), "text/html");
+    const request = body ? postForm(address, body) : fetch(address, { headers: { accept: "text/html" } });
+    const [answer, text] = await request.then(async (response) => [response, await response.text()]).catch(() => []);
     if (number !== asked) return; // superseded by a later request
     dialog.removeAttribute("aria-busy");
+    if (wasOpen && !dialog.open && !body) return; // cancelled; but the result of a confirmation is always shown
+    const fail = (message) => {
+      if (!form) return location.assign(address);
+      if (!dialog.open) dialog.showModal();
+      showFormError(form, message);
+    };
+    if (!answer) return fail(body ? NO_RESPONSE : NO_PAGE);
+    const page = new DOMParser().parseFromString(text, "text/html");
     const content = page.querySelector(".dialog-content");
+    if (!content && !answer.ok) return fail(`Request failed with HTTP status ${answer.status}.`);
     if (!content) return location.assign(answer.url); // it is done, and leads to another page
     if (content.matches(".login")) return location.reload(); // the session has expired
-    if (form && reason(page)) return showFormError(form, reason(page));
+    if (form && reason(page)) return fail(reason(page));
+    content.querySelector("h1").id = "dialog-title";
+    if (isPreview) return morphChildren(dialog.firstElementChild, content);
     dialog.replaceChildren(document.importNode(content, true));
-    dialog.querySelector("h1").id = "dialog-title";
     const task = dialog.querySelector("[data-task]");
     if (task || !dialog.open) isChanged = false;
     if (!dialog.open) dialog.showModal();
@@ -30,21 +45,21 @@ export function openDialogs(dialog) {
     dialog.dispatchEvent(new Event("dialog-shown", { bubbles: true }));
   };
   const fields = (form) => new URLSearchParams(new FormData(form));
+  const getConfirmation = () => dialog.querySelector("form[method=post]");
 
   document.addEventListener("click", (event) => {
     const link = event.target.closest?.("a[data-dialog]");
     if (!link || event.ctrlKey || event.metaKey || event.shiftKey || event.button) return;
     event.preventDefault();
     link.closest("details.menu")?.removeAttribute("open");
-    show(link.href).catch(() => location.assign(link.href));
+    show(link.href, { form: dialog.contains(link) ? link.closest("form") : null });
   });
 
   document.addEventListener("submit", (event) => {
     const form = event.target;
     if (!form.matches("form[data-dialog]")) return;
     event.preventDefault();
-    const address = `${form.action}?${new URLSearchParams(new FormData(form, event.submitter))}`;
-    show(address).catch(() => location.assign(address));
+    show(`${form.action}?${new URLSearchParams(new FormData(form, event.submitter))}`);
   });
 
   // Escape and a click beside the dialog may be accidents, so they ask before input is lost. Cancel does not.
@@ -78,24 +93,27 @@ export function openDialogs(dialog) {
   // Reload the predicted effects when the selection changes.
   dialog.addEventListener("change", (event) => {
     const form = event.target.closest("form[data-again]");
-    const { name } = event.target;
-    // A text field also reports its change when the result of the confirmed action replaces it.
-    if (!form || form.parentElement.querySelector("form[method=post] button:disabled")) return;
-    show(`${form.action}?${fields(form)}`).then(() => dialog.querySelector(`[data-again] [name="${name}"]`)?.focus());
+    // A text field also reports its change when the dialog closes, or when the result of the action replaces it.
+    if (!form || !dialog.open || getConfirmation().querySelector("button:disabled")) return;
+    show(`${form.action}?${fields(form)}`, { form: getConfirmation(), isPreview: true });
   });
 
   dialog.addEventListener("submit", (event) => {
     const form = event.target;
     const chosen = event.submitter?.name ? [event.submitter.name, event.submitter.value] : null;
     event.preventDefault();
+    if (form.matches("[data-again]")) {
+      if (document.activeElement.matches("input")) getConfirmation().querySelector("button")?.click(); // Enter confirms
+      return;
+    }
     for (const button of form.querySelectorAll("button")) button.disabled = true;
     const body = fields(form);
     // The user can confirm before the preview has been reloaded, so the visible fields override their hidden copies.
-    const visible = dialog.querySelector("form[data-again]");
-    if (visible && form.method === "post") for (const [name, value] of fields(visible)) body.set(name, value);
+    // The console starts the action only if they lead to the plan that was shown.
+    for (const { name, value } of dialog.querySelectorAll("form[data-again] [name]:not([type=hidden])")) body.set(name, value);
     if (chosen) body.append(...chosen);
-    if (form.method === "post") show(form.action, body, form).catch(() => showFormError(form, NO_RESPONSE));
-    else show(`${form.action}?${body}`).catch(() => showFormError(form, NO_RESPONSE));
+    if (form.method === "post") show(form.action, { body, form });
+    else show(`${form.action}?${body}`, { form });
   });
 }
 

@@ -38,7 +38,10 @@ export function submitFormsInPlace(main) {
     const why = reason(page);
     if (why) return showFormError(form, why);
     markSaved(form);
-    location.assign(answer.url);
+    if (form.dataset.stay !== "show") return location.assign(answer.url);
+    main.replaceChildren(...page.getElementById("main").childNodes); // the response cannot be loaded again
+    main.focus();
+    scrollTo(0, 0);
   };
   main.addEventListener("submit", (event) => {
     const form = event.target;

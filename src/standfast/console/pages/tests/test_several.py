@@ -40,7 +40,7 @@ def test_stop_of_the_last_eligible_nodes_has_a_warning() -> None:
     names = {node.name for node in WELL.nodes}
     found = plan_bulk_node_action(WELL, "shutdown", names)
     assert found is not None
-    assert "No other node can run services, so they will stop until one is available." in found.notes
+    assert "No other node can run services, so they will stop until one is available." in found.impact
 
 
 @pytest.mark.parametrize("key", ["startup", "fence", "nonsense"])

@@ -61,6 +61,40 @@ def test_node_is_offline_once_it_is_fenced():
     assert entry[:2] == [f"vapp3 was fenced within 20 s: {SILENT}", "vapp3 has been offline for 40 s"]
 
 
+def test_loss_of_several_nodes_has_the_cause_and_the_start_of_its_incident():
+    absences = tuple(
+        Absence(node=node, from_ms=10_000, until_ms=45_000, why=SILENT) for node in ("vapp2", "vapp3")
+    )
+    startup = replace(PENDING, from_ms=42_000, ended_ms=45_000, is_cancelled=True)
+    (event,) = list_events(replace(EMPTY, absences=absences, fencings=(startup,)))
+    assert (event.at_ms, event.text) == (10_000, f"vapp2, vapp3 went offline: {SILENT}")
+    (event,) = list_events(replace(EMPTY, absences=absences[1:], fencings=(startup,)))
+    assert (event.at_ms, event.text) == (10_000, "was offline for 35 s")
+
+
+def test_manual_fencing_is_one_request_with_its_result():
+    intent = OperatorAction(
+        at_ms=1000,
+        operator="jo",
+        user="jo",
+        command="fence_node vapp3",
+        subject="vapp3",
+        text="fence vapp3",
+        operation="fence vapp3",
+    )
+    done, failed = (
+        replace(intent, at_ms=2000, text=text, operation=text)
+        for text in ("record that vapp3 was fenced", "record that vapp3 could not be fenced")
+    )
+    assert [
+        summarize(replace(EMPTY, deeds=deeds)) for deeds in ((intent, done), (done,), (intent, failed))
+    ] == [
+        [["jo asked to fence vapp3"]],
+        [["jo asked to fence vapp3"]],
+        [["jo asked to fence vapp3: the fencing failed"]],
+    ]
+
+
 def test_own_failures_are_not_blamed_on_a_lost_node_or_on_each_other():
     crash = replace(DB, why="status check failed", is_failure=True)
     report = replace(LOST, outages=(crash, replace(crash, service="service:app")), degraded=())
