@@ -134,8 +134,10 @@ class FenceAttemptRunner:
         off: Callable[[FenceOperationResult], None],
         count_waited_s: Callable[[], int],
     ) -> FenceOperationResult:
+        listening, logged = self._get_victim_context(
+            attempt
+        )  # first, since a slow probe makes this node late
         verdict = await self._decide_race(victim, attempt[2], cancel)
-        listening, logged = self._get_victim_context(attempt)
         if verdict is not None and verdict.stance is RaceAction.STAND_BACK:
             if listening is not None:
                 listening.reset_reachability()
