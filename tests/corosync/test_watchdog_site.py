@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 from tests.corosync.site_rig import SiteRig, site_rig
+from tests.corosync.storm_rig import now_ms
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
@@ -57,3 +58,17 @@ def test_blocked_probe_port_is_reported_until_it_is_open(rig: SiteRig) -> None:
     eventually(is_reported, within_s=120)
     rig.drop_nothing("vapp3")
     eventually(lambda: not is_reported())
+
+
+def test_lease_takes_over_from_a_bmc_that_has_lost_power_with_its_node() -> None:
+    with site_rig(3, fencing=("bmc", "watchdog")) as rig:
+        rig.await_members()
+        owner = rig.owner()
+        survivor = rig.others(owner)[0]
+        print(rig.shell(survivor, "standfast forecast || true"))
+        lost_ms = now_ms()
+        rig.site.unplug(owner)
+        eventually(lambda: f"fence.done subject={owner}" in rig.log(), within_s=150)
+        print(f"served again after {(rig.answers() - lost_ms) / 1000:.1f} s")
+        assert rig.owner(on=survivor) != owner
+        assert rig.site.list_resets() == []
