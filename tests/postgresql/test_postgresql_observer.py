@@ -6,6 +6,8 @@ import signal
 import socket
 import subprocess
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -22,11 +24,14 @@ from tests.contract.agents.postgresql_copies import (
 )
 from tests.postgresql.test_postgresql_control import is_healthy
 from tests.postgresql.test_postgresql_environments import find_free_port
+from tests.postgresql.test_postgresql_faults import suspend
 from tests.postgresql.test_postgresql_readiness import await_condition
 from tests.postgresql.test_postgresql_released_agent import Releases
 from tests.support.releases import extract_release
 from tests.support.waiting import eventually
 
+from standfast.agents.postgresql.instance import Instance
+from standfast.agents.postgresql.login import SUSPENDED, LoginOutcome, attempt_login
 from standfast.agents.postgresql.observer_socket import Query, open_socket_path
 from standfast.agents.postgresql.processes import list_children
 from standfast.linux.process_table import read_start_time
@@ -231,6 +236,59 @@ def test_locked_catalog_neither_fails_the_primary_nor_uses_up_its_connections(te
             logins = list_children(server, ".* startup waiting")
             assert not a.reach(ReplicaState.UNKNOWN).conditions
             assert eventually(lambda: not any(map(read_start_time, logins)), within_s=WAIT_S_MAX)
+
+
+def test_login_waits_its_turn_in_a_full_queue(template: Path) -> None:
+    with open_copies(template, 1) as (a,), ThreadPoolExecutor(1) as pool:
+        instance = Instance(a.environment("postgresql-replica", **a.parameters))
+        with suspend(instance.find_postmaster().pid), ExitStack() as clients:
+            while True:
+                client = clients.enter_context(
+                    socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+                )
+                if client.connect_ex(f"{a.folder}/.s.PGSQL.15432"):
+                    break
+            login = pool.submit(attempt_login, instance, WAIT_S_MAX)
+            assert attempt_login(instance, 1).outcome is LoginOutcome.SILENT
+        assert login.result().outcome is LoginOutcome.ANSWERED
+
+
+def test_suspended_postmaster_blocks_logins_and_fails_after_the_stall_timeout(template: Path) -> None:
+    with open_copies(template, 1) as (a,):
+        client = a.await_observer()
+        with suspend(int((a.data / "postmaster.pid").read_text().split()[0])):
+            assert eventually(lambda: client.fetch_findings(()).login_failure_s >= 5, within_s=WAIT_S_MAX)
+            condition = await_condition(a, ConditionKind.REJECTING)
+            assert (condition.blocks_writes, SUSPENDED in condition.text) == (True, True)
+            a.parameters["stall_timeout"] = "3600"
+            a.call("status", 8)
+            a.parameters["stall_timeout"] = "5"
+            assert SUSPENDED in a.call("status", 1)
+
+
+def test_hung_tablespace_fails_a_primary_that_still_flushes_wal(template: Path) -> None:
+    with open_copies(template, 1) as (a,):
+        (disk := a.folder / "disk").mkdir()
+        subprocess.run(["mkfs.ext4", "-q", image := a.folder / "disk.img", "16M"], check=True)
+        subprocess.run(["mount", "-o", "loop", image, disk], check=True)
+        subprocess.run(["install", "-d", "-opostgres", location := disk / "tablespace"], check=True)
+        a.query(f"create tablespace s location '{location}'", "create table hung (n int) tablespace s")
+        client = a.await_observer()
+
+        def has_stalled() -> bool:
+            a.query("insert into t values (1)")
+            findings = client.fetch_findings((), is_primary=True)
+            return findings is not None and findings.write_stall_s >= 5
+
+        subprocess.run(["fsfreeze", "--freeze", disk], check=True)
+        with ExitStack() as stack:
+            stack.callback(subprocess.run, ["fsfreeze", "--unfreeze", disk], check=True)
+            writer = subprocess.Popen(a.build_psql("insert into hung values (1)"), user="postgres", cwd="/")
+            stack.callback(writer.wait)
+            stack.callback(writer.kill)
+            assert eventually(has_stalled, within_s=WAIT_S_MAX)
+            a.parameters["stall_timeout"] = "5"
+            assert "unable to write" in a.call("status", 1)
 
 
 def test_local_queries_are_not_logged(template: Path) -> None:

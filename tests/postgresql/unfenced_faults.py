@@ -114,6 +114,7 @@ def kill_daemon(site: UnfencedLab, primary: str, *_: str) -> Iterator[None]:
     site.lab.operate_daemon(primary, DaemonAction.KILL)
     yield
     site.wait_for(lambda: not site.is_called_primary(primary), "a failed health check")
+    site.wait_for(lambda: site.query(primary, "select 1") is None, "the shutdown of the replaced primary")
     site.start(primary)
 
 

@@ -223,13 +223,15 @@ def _mount_data_disk(disk: Path, stack: ExitStack) -> str:
 
 
 @contextmanager
-def open_unfenced_lab(*, has_data_disks: bool = False) -> Iterator[UnfencedLab]:
+def open_unfenced_lab(*, has_data_disks: bool = False, is_in_memory: bool = True) -> Iterator[UnfencedLab]:
     """Boot the nodes without their daemons."""
     need_corosync()
     with tempfile.TemporaryDirectory(prefix="sf-pg-", dir="/tmp") as name, ExitStack() as stack:
         directory = Path(name)
-        subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", directory], check=True)
-        stack.callback(subprocess.run, ["umount", "--lazy", directory], check=True)
+        directory.chmod(0o755)
+        if is_in_memory:
+            subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", directory], check=True)
+            stack.callback(subprocess.run, ["umount", "--lazy", directory], check=True)
         boot_scripts = {
             node: _mount_data_disk(locate_data_disk(directory, node), stack)
             for node in NODES

@@ -9,6 +9,7 @@ from standfast.cluster.forecast.move_plan import forecast_moves
 from standfast.cluster.replicas.availability import list_replica_objections
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.orders import build_order
+from standfast.cluster.replicas.replica_set import ReplicaRequest
 from standfast.cluster.state import DrainRequest
 from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.devtools.simulation.chronicle import DaemonUp, ReplicaPromoted
@@ -25,6 +26,7 @@ from standfast.devtools.simulation.faults.fault import (
 from standfast.devtools.simulation.run import ScenarioFamily, draw_family_scenario, run_world
 from standfast.devtools.simulation.scenario import Scenario, Scheduled
 from standfast.devtools.simulation.world import World
+from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.operations import Operation
 
 FAULT_MS = 40_000
@@ -94,6 +96,35 @@ def test_follower_that_cannot_start_switches_the_primary_over_once_without_loss(
     )
     assert run_world(world).violations == ()
     assert [s.nodeid for s in world.chronicle if isinstance(s, ReplicaPromoted)] == [1, 2]
+
+
+def test_crashed_primary_that_restarts_at_once_keeps_its_role():
+    steps = list_steps_after_faults(3, (0, InstanceDies(1, 0)))
+    assert [step.nodeid for step in steps] == [1]
+
+
+@pytest.mark.parametrize(("suspect", "other"), [(2, 3), (3, 2)])
+def test_requested_reseed_outlasts_a_failover_to_another_copy(suspect, other):
+    policy = Replication(policy=ReplicationPolicy.DEGRADE)
+    world = World(
+        Scenario(seed=1, nodes=3, replication=policy, schedule=(Scheduled(FAULT_MS, Crash(1, LATE)),))
+    )
+    machine, node, orders = world.machines[suspect], f"node{suspect}", []
+
+    def request_reseed():
+        data_id = machine.daemon.participant.session.state.replicas["service:s0"].reports[node].report.data_id
+        change = ChangeReplica(action=ReplicaAction.RESEED, service="service:s0", node=node, data_id=data_id)
+        world.send_operator_request(machine, ReplicaRequest(id="reseed", asked_by=suspect, change=change))
+
+    def read_order():
+        state = machine.daemon.participant.session.state
+        orders.append(build_order(state, CloneView(state, "service:s0"), suspect))
+
+    world.time.call_at(FAULT_MS - 5_000, request_reseed)
+    world.time.call_at(FAULT_MS + 30_000, read_order)
+    run_world(world)  # the simulated agent never replaces data that are in sync
+    assert [step.nodeid for step in world.chronicle if isinstance(step, ReplicaPromoted)][:2] == [1, other]
+    assert (orders[0].source, bool(orders[0].discard)) == (f"node{other}", True)
 
 
 def sample_states(nodes, *schedule, policy=ReplicationPolicy.DEGRADE, observer=2):

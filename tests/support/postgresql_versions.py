@@ -1,6 +1,7 @@
 """Provides a PostgreSQL that is newer than the distribution's, and a pgBackRest that supports it.
 
 Each is installed in the cache on first use: PostgreSQL from conda-forge, and pgBackRest from a later Debian release.
+A version that conda-forge lacks comes from Debian's experimental suite.
 
 Source: the py-rattler documentation; ld.so(8); the pgBackRest release notes.
 """
@@ -21,6 +22,7 @@ from tests.support.distribution import POSTGRESQL_VERSION
 from standfast.boot.image.apt import prepare_apt_state
 
 NEW_VERSION = 18
+EXPERIMENTAL_VERSION = 19
 CACHE = Path("/var/cache/standfast-postgresql")
 PGBACKREST_CODENAME = "trixie"
 PGBACKREST_MINOR_MIN = {15: 41, 16: 47, 17: 54, 18: 55}  # of release 2, by PostgreSQL version
@@ -49,6 +51,12 @@ def find_new_bindir() -> Path:
     return _fill_cache(str(NEW_VERSION), _install_postgresql) / "bin"
 
 
+def find_experimental_bindir() -> Path:
+    """Return the programs of EXPERIMENTAL_VERSION in the cache."""
+    prefix = _fill_cache(str(EXPERIMENTAL_VERSION), _install_experimental_postgresql)
+    return prefix / f"usr/lib/postgresql/{EXPERIMENTAL_VERSION}/bin"
+
+
 def find_pgbackrest(bindir: str) -> str:
     """Return the installed pgBackRest if it supports this PostgreSQL, or else the one in the cache."""
     if not (program := shutil.which("pgbackrest")):
@@ -60,7 +68,7 @@ def find_pgbackrest(bindir: str) -> str:
 
 
 def read_major_version(bindir: str) -> int:
-    return int(subprocess.check_output([f"{bindir}/postgres", "-V"], text=True).split()[2].partition(".")[0])
+    return int(re.findall("[0-9]+", subprocess.check_output([f"{bindir}/postgres", "-V"], text=True))[0])
 
 
 def _fill_cache(name: str, install: Callable[[Path, Path], None]) -> Path:
@@ -95,6 +103,33 @@ def _install_postgresql(prefix: Path, scratch: Path) -> None:
     subprocess.run(command, check=True, umask=0o022)
 
 
+def _install_experimental_postgresql(prefix: Path, scratch: Path) -> None:
+    """Unpack the programs with all their libraries, and link them to those."""
+    apt = prepare_apt_state(scratch)
+    for file in map(Path, apt.source_files):
+        text = file.read_text()
+        suites = (re.sub(rf"(?<=\s){apt.codename}\b", suite, text) for suite in ("sid", "experimental"))
+        file.write_text("\n\n".join(suites))
+    environment = {**os.environ, "APT_CONFIG": f"{scratch}/apt.conf"}
+    # The update fails for the sources of updates, which these suites do not have.
+    subprocess.run(
+        ("apt-get", "--quiet=2", "update"), check=False, env=environment, stderr=subprocess.DEVNULL
+    )
+    names = (f"postgresql-{EXPERIMENTAL_VERSION}", f"postgresql-client-{EXPERIMENTAL_VERSION}", "libpq5")
+    packages = [f"{name}/experimental" for name in names]
+    words = ("apt-cache", "depends", "--recurse", "--important", *packages)
+    needed = re.findall(r"(?m)^(?:lib|zlib)\S+", subprocess.check_output(words, env=environment, text=True))
+    packages += (name for name in needed if name not in names and not re.search("perl|python", name))
+    subprocess.run(("apt-get", "--quiet=2", "download", *packages), check=True, cwd=scratch, env=environment)
+    for package in scratch.glob("*.deb"):
+        subprocess.run(("dpkg-deb", "--extract", package, prefix), check=True, umask=0o022)
+    (loader,) = prefix.glob("usr/lib/*-linux-*/ld-linux*.so.*")
+    for program in prefix.glob("usr/lib/postgresql/*/bin/*"):
+        if program.read_bytes().startswith(b"\x7fELF"):
+            subprocess.run(("patchelf", "--set-interpreter", loader, program), check=True)
+            subprocess.run(("patchelf", "--force-rpath", "--set-rpath", loader.parent, program), check=True)
+
+
 def _install_pgbackrest(prefix: Path, scratch: Path) -> None:
     """Unpack the program with its release's C library. The installed pgBackRest provides the other libraries."""
     apt = prepare_apt_state(scratch)
@@ -120,4 +155,5 @@ def provide_new_bindir() -> Path:
 
 
 if __name__ == "__main__":
-    print(new_bindir := find_new_bindir(), find_pgbackrest(str(new_bindir)), sep="\n")
+    new_bindir = find_new_bindir()
+    print(new_bindir, find_experimental_bindir(), find_pgbackrest(str(new_bindir)), sep="\n")

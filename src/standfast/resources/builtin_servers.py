@@ -154,7 +154,7 @@ def _is_seed_rate(text: str) -> bool:
 POSTGRESQL_REPLICA = AgentDeclaration(
     type="postgresql-replica",
     module="postgresql.postgresql_replica",
-    shortdesc="PostgreSQL 15 or later with streaming replication, in a clone with replication",
+    shortdesc="PostgreSQL 15 to 19 with streaming replication, in a clone with replication",
     parameters=(
         declare_name_parameter("A name for the server"),
         Parameter("directory", "Data directory, on a local disk", required=True, unique=True),

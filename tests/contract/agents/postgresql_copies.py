@@ -223,7 +223,7 @@ class Copy(Bench):
 @pytest.fixture(name="template", scope="session")
 def create_template() -> Iterator[Path]:
     """A data directory for tests to copy."""
-    with _open_template(BINDIR) as template:
+    with open_template(BINDIR) as template:
         yield template
 
 
@@ -233,12 +233,12 @@ def create_recent_template() -> Iterator[Path]:
     bindir = BINDIR if read_major_version(BINDIR) >= 17 else str(find_new_bindir())
     if read_major_version(bindir) < 17:
         pytest.skip("set POSTGRESQL_NEW_BINDIR to PostgreSQL 17 or later")
-    with _open_template(bindir) as template:
+    with open_template(bindir) as template:
         yield template
 
 
 @contextmanager
-def _open_template(bindir: str) -> Iterator[Path]:
+def open_template(bindir: str) -> Iterator[Path]:
     """Yield a new data directory. The link `bin` beside it leads to the programs that can run it."""
     with tempfile.TemporaryDirectory(prefix="sf-pg-", dir="/tmp") as directory:
         shutil.chown(directory, "postgres")

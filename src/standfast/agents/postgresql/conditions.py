@@ -88,7 +88,7 @@ def _assess_primary(
 
 def _assess_login(instance: Instance) -> ReplicaCondition | None:
     login, server = attempt_login(instance, QUERY_S_MAX), instance.find_postmaster()
-    if login.outcome is LoginOutcome.BROKEN:
+    if login.error:
         text = f"every login fails: {login.error}"
         remedy = f"the cluster recovers the server after {read_stall_timeout_s(instance)} s; see: standfast replica status"
     elif login.outcome is LoginOutcome.REJECTED:

@@ -24,9 +24,8 @@ from standfast.agents.postgresql import sql
 from standfast.agents.postgresql.conditions import (
     DROPPED_MARK,
     NOREAD_MARK,
-    UNFENCED_MARK,
-    count_awaited_standbys,
 )
+from standfast.agents.postgresql.deposed_primary import may_be_replaced
 from standfast.agents.postgresql.health_documents import (
     SERVER_QUERY,
     Topology,
@@ -34,12 +33,11 @@ from standfast.agents.postgresql.health_documents import (
     describe_replication,
     fetch_topology,
 )
-from standfast.agents.postgresql.instance import Instance, is_recent
+from standfast.agents.postgresql.instance import Instance
 from standfast.agents.postgresql.standby import describe_unknown_data
 from standfast.decoding import UnreadableError
 
 CACHE_S = 1.0  # requests cause each query at most once in this time
-ORDER_S_MAX = 5.0  # a daemon with quorum gives an order every 2 s
 REQUEST_BYTES_MAX = 8192
 REQUEST_S_MAX = 5.0
 CONNECTIONS_MAX = 512
@@ -176,16 +174,7 @@ class HealthServer(socketserver.ThreadingTCPServer):
             return _STOPPED
         if instance.is_standby():
             return "replica"
-        return _STOPPED if self._may_be_replaced() else _PRIMARY
-
-    def _may_be_replaced(self) -> bool:
-        """Return whether a primary that nobody fences has lost both its daemon and the standbys that commits need."""
-        mark = self._instance.work / UNFENCED_MARK
-        if not mark.exists() or is_recent(mark, ORDER_S_MAX):
-            return False
-        topology = self._topology.read()
-        connected = sum(follower.sync_priority > 0 for follower in topology.followers.values())
-        return bool(topology.primary) and connected < count_awaited_standbys(self._instance)
+        return _STOPPED if may_be_replaced(instance, self._topology.read) else _PRIMARY
 
     def refuses_reads(self) -> bool:
         """Return whether this node is in the clone's `noread`."""

@@ -30,9 +30,9 @@ from standfast.linux.file_replacement import replace_file_durably
 from standfast.linux.mount_table import list_mounts
 from standfast.wire.control.replicas import get_base_identity, make_declared_identity
 from standfast.wire.paths import PREFIX_VARIABLE
+from standfast.wire.postgresql_formats import CHECKPOINT_BYTES
 from standfast.wire.replica_agent import ORDER_VARIABLE, Branch, ReplicaOrder
 
-VERSION_MIN = 15
 JSON_BYTES_MAX = 4 * 2**20
 HOLDING = "pgsql_tmp.standfast"  # the agent's directory on a volume; the prefix keeps it out of backups
 LOST_AND_FOUND = "lost+found"
@@ -42,9 +42,10 @@ TAKEOVER_FILE = "archive-takeover.json"  # in the agent's directory; it applies 
 _DEBIAN_DATA = re.compile(r"/var/lib/postgresql/([0-9]+/[^/]+)")
 _BINDIRS = ("/usr/lib/postgresql/{}/bin", "/usr/pgsql-{}/bin")
 _LABEL_CHECKPOINT = re.compile(r"^CHECKPOINT LOCATION: ([0-9A-F]{1,8}/[0-9A-F]{1,8})$", re.MULTILINE)
-# system_identifier, state, checkPoint, its redo and timeline, minRecoveryPoint and its timeline, backupStartPoint
-_CONTROL = struct.Struct("=Q8xi12xQQI84xQI4xQ")
-_CHECKPOINT_COPY = slice(40, 128)  # checkPointCopy in the control file
+# The parts of the control file: before checkPointCopy, its beginning, and after it.
+_CONTROL_HEAD = struct.Struct("=QI4xi12xQ")  # system_identifier, pg_control_version, state and checkPoint
+_CHECKPOINT_HEAD = struct.Struct("=QI")  # redo and ThisTimeLineID
+_CONTROL_TAIL = struct.Struct("=8xQI4xQ")  # minRecoveryPoint, its timeline, and backupStartPoint
 _SEGMENT_HEADER = struct.Struct("=32xII")  # xlp_seg_size and xlp_xlog_blcksz
 _DB_SHUTDOWNED, _DB_SHUTDOWNED_IN_RECOVERY, _DB_IN_ARCHIVE_RECOVERY, _DB_IN_PRODUCTION = 1, 2, 5, 6
 
@@ -121,9 +122,10 @@ class LocalState(Struct, kw_only=True):
 
 
 class ControlFile(Struct, frozen=True):
-    """The relevant fields of global/pg_control."""
+    """The relevant fields of global/pg_control. Of an unknown format, only the first two are read."""
 
     identity: str = ""
+    format_version: int = 0
     is_shut_down: bool = False  # as a primary, with its shutdown checkpoint written
     is_in_production: bool = False  # a primary is running, or has crashed
     checkpoint: int = 0
@@ -267,20 +269,26 @@ class Instance:
         """Return the control file, with an empty identity if there is none."""
         try:
             content = (self.data / "global/pg_control").read_bytes()
-            identity, state, checkpoint, redo, timeline, point, point_timeline, backup = _CONTROL.unpack_from(
-                content
-            )
+            number, version, state, checkpoint = _CONTROL_HEAD.unpack_from(content)
+            start = _CONTROL_HEAD.size
+            end = start + CHECKPOINT_BYTES.get(version, 0)
+            redo, timeline = _CHECKPOINT_HEAD.unpack_from(content, start)
+            point, point_timeline, backup = _CONTROL_TAIL.unpack_from(content, end)
         except FileNotFoundError, NotADirectoryError, struct.error:
             return ControlFile()
         token = "".join(filter(str.isalnum, read_text(self.data / DECLARATION_FILE)[:32]))
+        identity = make_declared_identity(str(number), token)
+        if version not in CHECKPOINT_BYTES:
+            return ControlFile(identity, version)
         return ControlFile(
-            make_declared_identity(str(identity), token),
+            identity,
+            version,
             state == _DB_SHUTDOWNED,
             state == _DB_IN_PRODUCTION,
             checkpoint,
             timeline,
             state in (_DB_SHUTDOWNED_IN_RECOVERY, _DB_IN_ARCHIVE_RECOVERY),
-            content[_CHECKPOINT_COPY],
+            content[start:end],
             redo,
             point,
             point_timeline,

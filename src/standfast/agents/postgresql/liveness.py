@@ -17,6 +17,7 @@ from standfast.agents.postgresql.instance import Instance, Postmaster, read_text
 from standfast.agents.postgresql.login import LoginOutcome, attempt_login
 from standfast.agents.postgresql.processes import list_children, mark_unresponsive
 from standfast.agents.postgresql.progress import DEFAULT_TIMEOUT_S, read_activity
+from standfast.agents.servers.resource_processes import is_suspended
 from standfast.agents.servers.server_agent import ANSWER_DEPTH
 
 SHUTDOWN_S_MAX = 20.0  # a shutdown cannot be cancelled, and a smart one waits for sessions without a limit
@@ -53,6 +54,14 @@ def check_liveness(instance: Instance) -> None:
                 Exit.GENERIC,
                 f"PostgreSQL rejects connections, and its recovery has made no progress for {recovery_s:.0f} s",
             )
+
+
+def is_suspension_observed(instance: Instance) -> bool:
+    """Return whether a signal has stopped a server that was accepting connections, and the observer is running."""
+    server, order = instance.find_postmaster(), instance.order
+    if server is None or server.status != "ready" or not is_suspended(server.pid):
+        return False
+    return instance.observer.fetch_findings(order.nodes, is_primary=order.is_primary) is not None
 
 
 def _measure_stall_s(instance: Instance, progress: str) -> float:

@@ -16,15 +16,18 @@ from msgspec import Struct
 from standfast.agents.postgresql.instance import Instance, Postmaster
 from standfast.agents.postgresql.processes import list_children, terminate_child
 from standfast.agents.postgresql.sql import AGENT_ROLE, QUERY_S_MAX, ROLE
+from standfast.agents.servers.resource_processes import is_suspended
 from standfast.linux.process_table import read_start_time
-from standfast.linux.waiting import poll
+from standfast.linux.waiting import pause, poll
 
 REPLY_BYTES_MAX = 65536
 POLL_S = 0.5
+SUSPENDED = "PostgreSQL's main process is suspended"
 
 _PARAMETERS = f"user\0{AGENT_ROLE}\0database\0postgres\0application_name\0standfast\0\0".encode()
 _STARTUP = struct.pack("!IHH", len(_PARAMETERS) + 8, 3, 0) + _PARAMETERS
 _HEADER = struct.Struct("!cI")
+_TIMEVAL = struct.Struct("ll")
 _CANNOT_CONNECT_NOW = "57P03"
 _BROKEN_CLASSES = ("58", "XX")  # system and internal errors
 _WAITING_TITLE = rf"(walsender )?({AGENT_ROLE}|{ROLE}) .* (authentication|startup) waiting"
@@ -41,23 +44,37 @@ class LoginOutcome(Enum):
 
 
 class Login(Struct, frozen=True):
-    """The outcome of a login, and the server's message if that is BROKEN."""
+    """The outcome of a login, and its cause if that lasts until a restart."""
 
     outcome: LoginOutcome
     error: str = ""
 
 
 def attempt_login(instance: Instance, limit_s: float) -> Login:
-    """Log in to the local server as the agent, and disconnect."""
-    if (server := instance.find_postmaster()) is None:
-        return Login(LoginOutcome.SILENT)
+    """Log in to the local server as the agent, and disconnect. A running server is SILENT only after `limit_s`."""
+    deadline = time.monotonic() + limit_s
+    while server := instance.find_postmaster():
+        if login := _connect_once(server, deadline):
+            return login
+        if time.monotonic() + POLL_S >= deadline:
+            return Login(LoginOutcome.SILENT, SUSPENDED if is_suspended(server.pid) else "")
+        pause(POLL_S)
+    return Login(LoginOutcome.SILENT)
+
+
+def _connect_once(server: Postmaster, deadline: float) -> Login | None:
     began_s, reply = time.clock_gettime(time.CLOCK_BOOTTIME), b""
     with socket.socket(socket.AF_UNIX) as peer, suppress(OSError):
-        peer.settimeout(POLL_S)
+        # Only a blocking socket waits its turn when the server's queue is full.
+        seconds, fraction = divmod(max(POLL_S, deadline - time.monotonic()), 1)
+        peer.setsockopt(
+            socket.SOL_SOCKET, socket.SO_SNDTIMEO, _TIMEVAL.pack(int(seconds), int(fraction * 1e6))
+        )
         peer.connect(f"{server.socket_directory}/.s.PGSQL.{server.port}")
+        peer.settimeout(POLL_S)
         with suppress(BrokenPipeError):  # a server that cannot fork answers without reading
             peer.sendall(_STARTUP, socket.MSG_NOSIGNAL)
-        for _ in poll(limit_s, 0):
+        for _ in poll(deadline - time.monotonic(), 0):
             try:
                 piece = peer.recv(REPLY_BYTES_MAX - len(reply))
             except TimeoutError:
@@ -70,7 +87,7 @@ def attempt_login(instance: Instance, limit_s: float) -> Login:
                 return login
             if not piece:
                 break
-    return Login(LoginOutcome.SILENT)
+    return None
 
 
 def parse_login_reply(reply: bytes) -> Login | None:

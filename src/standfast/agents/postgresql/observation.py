@@ -70,7 +70,8 @@ _STANDBY = f"""
         exists(select from pg_stat_activity where backend_type = 'startup'
             and wait_event = 'RecoveryRetrieveRetryInterval') as is_wal_exhausted,
         exists(select from pg_stat_activity where backend_type = 'startup'
-            and (wait_event_type in ('Lock', 'BufferPin') or wait_event ^@ 'RecoveryConflict')) as is_blocked,
+            and (wait_event_type in ('Lock', 'BufferPin')
+                or wait_event ~ '^(RecoveryConflict|BufferCleanup)')) as is_blocked,
         pg_is_wal_replay_paused() as is_paused,
         pg_size_bytes(current_setting('wal_segment_size')) as segment_bytes,
         coalesce((select sender_host from pg_stat_wal_receiver where status = 'streaming'), '') as sender,
@@ -237,6 +238,16 @@ def read_source_history(instance: Instance, own: StandbyView) -> History:
         return ()
     if int(timeline) != own.timeline:
         row = query(f"TIMELINE_HISTORY {int(timeline)}") if int(timeline) > 1 else ""
+    return parse_history(int(timeline), row.partition("|")[2])
+
+
+def read_peer_history(instance: Instance, node: str) -> History:
+    """Return the history of another node's server, or () if it has another database. Raises OperationError."""
+    query = partial(sql.query, instance, conninfo=sql.build_conninfo(instance, node))
+    identity, timeline, *_ = query("IDENTIFY_SYSTEM").split("|")
+    if identity != get_base_identity(instance.read_control_file().identity):
+        return ()
+    row = query(f"TIMELINE_HISTORY {int(timeline)}") if int(timeline) > 1 else ""
     return parse_history(int(timeline), row.partition("|")[2])
 
 

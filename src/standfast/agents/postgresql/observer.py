@@ -1,6 +1,7 @@
 """The resident process of a copy: it runs the agent's queries, tracks the server's progress and answers health checks.
 
-It decides nothing, and may be killed at any point. Source: docs/dev/decisions/postgresql-observer.md.
+Its only action is to stop a primary that has been replaced. It may be killed at any point.
+Source: docs/dev/decisions/postgresql-observer.md.
 """
 
 import os
@@ -16,9 +17,10 @@ from typing import Any, override
 from msgspec import json
 from msgspec.structs import replace
 
-from standfast.agents.contract import log_line, read_integer_parameter
+from standfast.agents.contract import OperationError, log_line, read_integer_parameter
 from standfast.agents.postgresql import progress
 from standfast.agents.postgresql.conditions import REJECTING_S
+from standfast.agents.postgresql.deposed_primary import stop_if_replaced
 from standfast.agents.postgresql.health import HealthServer
 from standfast.agents.postgresql.instance import Instance
 from standfast.agents.postgresql.login import attempt_login, end_abandoned_logins
@@ -118,6 +120,16 @@ class Observer(socketserver.ThreadingUnixStreamServer):
             agent.sendall(json.encode(self._pool.run_query(request, agent.fileno())) + b"\n")
 
 
+def _watch_for_successor(instance: Instance) -> None:
+    while True:
+        pause(progress.ROUND_S)
+        with suppress(OperationError, OSError, UnreadableError):
+            if node := stop_if_replaced(instance):
+                log_line(
+                    sys.stdout, f"stopping PostgreSQL, because {node} shows that another copy was promoted"
+                )
+
+
 def main() -> None:
     """Observe the copy that the environment describes, as the database's user. The argument is the socket's directory."""
     for name in [name for name in os.environ if name.startswith("PG")]:  # libpq would read them
@@ -137,6 +149,7 @@ def main() -> None:
     if health:
         threading.Thread(target=health.serve_forever, args=(3600,), daemon=True).start()
     threading.Thread(target=observer.serve_forever, args=(EXPIRY_POLL_S,), daemon=True).start()
+    threading.Thread(target=_watch_for_successor, args=(instance,), daemon=True).start()
     observer.watch_progress(health)
 
 

@@ -15,7 +15,7 @@ from msgspec import Struct, json
 from standfast.agents.contract import locate_resource_run_file
 from standfast.decoding import UnreadableError, from_json
 
-VERSION = "2"  # the agent replaces an observer of another version
+VERSION = "3"  # the agent replaces an observer of another version
 GREETING = f"observer {VERSION}\n".encode()
 GREETING_S_MAX = 2.0
 MESSAGE_BYTES_MAX = 16 * 2**20
@@ -52,9 +52,7 @@ class Findings(Struct, frozen=True):
     replay_stall_s: int = 0
     is_replay_suspended: bool = False  # by a signal
     port_error: str = ""
-    login_error: str = (
-        ""  # a system or internal error, with which every login has failed for `login_failure_s`
-    )
+    login_error: str = ""  # why every login has failed for `login_failure_s`
     login_failure_s: int = 0
 
 

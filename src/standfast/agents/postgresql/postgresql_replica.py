@@ -39,7 +39,7 @@ from standfast.agents.postgresql.conditions import (
 from standfast.agents.postgresql.full_disk import check_disk_room
 from standfast.agents.postgresql.instance import Instance, switch_user, update_file
 from standfast.agents.postgresql.left_recovery import describe_left_recovery, has_left_recovery
-from standfast.agents.postgresql.liveness import check_liveness
+from standfast.agents.postgresql.liveness import check_liveness, is_suspension_observed
 from standfast.agents.postgresql.observer_process import maintain_observer, stop_observer
 from standfast.agents.postgresql.progress import ROUND_S, read_stall_timeout_s
 from standfast.agents.postgresql.reachability import add_reachability
@@ -48,7 +48,7 @@ from standfast.agents.postgresql.unlogged_data import add_unlogged_data
 from standfast.agents.servers import server_process
 from standfast.linux.waiting import wait_until
 from standfast.resources.declaration import RELOAD_SERVER, RESTART_SERVER
-from standfast.wire.replica_agent import REPORT_PREFIX, ReplicaReport, ReplicaState
+from standfast.wire.replica_agent import REPORT_PREFIX, RESEED_COMMAND, ReplicaReport, ReplicaState
 
 RECOVERY_WAIT_S = 2.0  # a longer recovery continues after the start, so that it does not delay a failover
 QUICK_RECOVERY_BYTES = 16 * 2**20  # with more WAL to replay, the start does not wait for the recovery at all
@@ -188,6 +188,7 @@ def _update_files(instance: Instance, out: TextIO) -> None:
 
 
 def _restart_as_standby(instance: Instance, out: TextIO, *, may_defer: bool = False) -> None:
+    processes.retain_primary_wal(instance)
     processes.stop_server(instance, out, time_left_s(instance.env) / 2)
     instance.refresh_data_id()
     if instance.is_empty() or instance.state.is_rewound:
@@ -227,6 +228,7 @@ def _stop_in_order(instance: Instance, out: TextIO) -> None:
     with processes.switch_to_root():
         was_started = contract.locate_process_record(instance.env).exists()
     if was_started or instance.state.hba_file:  # a server that the cluster has never run is left alone
+        processes.retain_primary_wal(instance)
         processes.stop_server(instance, out, time_left_s(instance.env) / 2)
     with suppress(OSError, OperationError):  # a failed disk must not fail the stop
         if was_started and instance.read_control_file().identity:
@@ -243,6 +245,10 @@ def _check_status(instance: Instance, _out: TextIO) -> None:
             raise OperationError(Exit.NOT_RUNNING, "the copy is not started")
     stalls.check_progress(instance)
     instance.load_state()
+    if is_suspension_observed(instance):  # `check_progress` fails it, counting from the first blocked login
+        if not instance.is_standby():
+            raise OperationError(Exit.RUNNING_PRIMARY, "PostgreSQL is the primary, and is suspended")
+        return
     with processes.switch_to_root():
         try:
             server_process.check_main_process_running(
@@ -327,6 +333,8 @@ def _follow_order(instance: Instance, out: TextIO) -> ReplicaReport:
         report = structs.replace(
             report, identity=instance.read_control_file().identity, data_id=instance.state.data_id
         )
+    elif RESEED_COMMAND in instance.state.problem and not instance.is_empty():  # that command names the data
+        report = structs.replace(report, data_id=instance.state.data_id)
     return report
 
 

@@ -25,7 +25,6 @@ from standfast.agents.contract import (
 from standfast.agents.postgresql import history_files, layout, restore_filter, settings, slots, wal_spool
 from standfast.agents.postgresql.file_settings import read_settings
 from standfast.agents.postgresql.instance import (
-    VERSION_MIN,
     Instance,
     Postmaster,
     switch_user,
@@ -46,6 +45,7 @@ from standfast.agents.servers.resource_processes import resume_processes
 from standfast.linux.process_table import read_proc_file, read_process_stat, scan_other_processes
 from standfast.linux.waiting import wait_until
 from standfast.wire.agent_calls import DEADLINE_VARIABLE
+from standfast.wire.postgresql_formats import describe_unsupported_version
 
 POLL_S = 0.005
 SEND_S_MAX = 2.0  # how long WAL senders and the archiver may continue after the shutdown checkpoint
@@ -66,12 +66,9 @@ def switch_to_root() -> AbstractContextManager[None]:
 
 def start_standby(instance: Instance, out: TextIO) -> None:
     """Start the server read-only and detached, without waiting for its recovery."""
-    version = instance.read_version()
-    if not version.isdecimal() or int(version) < VERSION_MIN:
-        raise OperationError(
-            Exit.NOT_INSTALLED,
-            f'{instance.data} has version "{version}"; replication needs PostgreSQL {VERSION_MIN} or later',
-        )
+    control_version = instance.read_control_file().format_version
+    if problem := describe_unsupported_version(instance.read_version(), control_version or None):
+        raise OperationError(Exit.NOT_INSTALLED, f"{instance.data}: {problem}")
     if has_left_recovery(instance):  # a start would erase the evidence
         raise OperationError(Exit.GENERIC, describe_left_recovery(instance))
     (instance.work / DEFERRED_MARK).unlink(missing_ok=True)
@@ -179,6 +176,15 @@ def shut_down(instance: Instance, limit_s: float) -> None:
     if not wait_until(has_exited, SEND_S_MAX / 2, POLL_S):
         _signal_server(instance, signal.SIGQUIT)
         wait_until(has_exited, QUIT_S_MAX, POLL_S)
+
+
+def retain_primary_wal(instance: Instance) -> None:
+    """Keep the shutdown checkpoint of a primary that may be replaced from deleting the WAL that its rewind needs."""
+    with suppress(OSError):  # the copy is then seeded
+        is_primary = instance.find_postmaster() and not instance.is_standby()
+        if is_primary and not instance.order.is_switchover and settings.append_wal_retention(instance):
+            # The postmaster would ignore a reload that is still pending when the shutdown begins.
+            signal_children(instance, "checkpointer", signal.SIGHUP)
 
 
 def mark_unresponsive(instance: Instance) -> None:

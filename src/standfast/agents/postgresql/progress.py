@@ -1,7 +1,8 @@
 """Judges whether a server that has work to do makes progress. It writes no WAL.
 
 A primary stalls while its flush position stands still, and either a process waits for the WAL or a test write to its
-disks does not return. A standby stalls while its replay process is held up and does not run at all.
+disks does not return. It also stalls, whatever its WAL does, while neither the test write nor one I/O of a process returns.
+A standby stalls while its replay process is held up and does not run at all.
 Stalls are counted in rounds, so that a pause of the observer or of the whole machine does not count.
 
 Source: the PostgreSQL documentation, "Wait Events"; proc_pid_stat(5), proc_pid_status(5), proc_pid_io(5).
@@ -31,12 +32,15 @@ _SAMPLE = """
         bool_or(wait_event_type in ('IO', 'LWLock') and case when pg_is_in_recovery() then backend_type = 'startup'
             else wait_event ~* '^wal(write|sync|init|insert|bufmapping)' end) is true as is_waiting,
         bool_or(wait_event_type = 'IO') is true as has_pending_io,
+        coalesce(array_agg(pid) filter (where coalesce(wait_event_type, 'IO') = 'IO'), '{}') as io_pids,
         max(pid) filter (where backend_type = 'startup') as replay_pid
     from pg_stat_get_activity(null)
 """
 _PROBE_SCRIPT = """
-    test -e "${1%/*}/PG_VERSION" || exit
-    for file; do dd if=/dev/zero of="$file" count=1 conv=fsync; rm -f "$file"; done
+    test -e "$1/PG_VERSION" || exit
+    for volume in "$1" "$1/pg_wal" "$1"/pg_tblspc/*; do
+        dd if=/dev/zero of="$volume/$2" count=1 conv=fsync; rm -f "$volume/$2"
+    done
 """
 _PROBE_FILE = "pgsql_tmp.probe"  # the prefix keeps it out of backups
 
@@ -62,6 +66,16 @@ class Sample(Struct, frozen=True):
     has_pending_io: bool = False
     replay_pid: int | None = None
     replay: Activity = Activity()
+    io_pids: tuple[int, ...] = ()  # including those without a wait event, which opening a file does not have
+    io_waits: frozenset[tuple[int, Activity]] = frozenset()  # those of a primary that wait for a disk
+
+
+class BlockedIo(Struct, frozen=True):
+    """The processes that have waited for one I/O for `waiting_s`, and how long a test write has waited with them."""
+
+    waits: frozenset[tuple[int, Activity]] = frozenset()
+    waiting_s: int = 0
+    probing_s: int = 0
 
 
 class Progress(Struct, frozen=True):
@@ -71,11 +85,13 @@ class Progress(Struct, frozen=True):
     waiting_s: int = 0
     doubtful_s: int = 0
     probing_s: int = 0
+    blocked: BlockedIo = BlockedIo()
 
     @property
     def needs_probe(self) -> bool:
         """Whether only a test write can tell if the primary's disks work."""
-        return self.last.is_primary and self.doubtful_s >= PROBE_AFTER_S
+        is_blocked = self.blocked.waiting_s > 0 and self.blocked.waiting_s % PROBE_AFTER_S == 0
+        return self.last.is_primary and (self.doubtful_s >= PROBE_AFTER_S or is_blocked)
 
 
 def read_stall_timeout_s(instance: Instance) -> int:
@@ -90,6 +106,20 @@ def track_progress(
 
     `is_primary` is the role in the cluster's order. It applies to a server that has not answered in that role yet.
     """
+    progress = _track_position(before, sample, is_probing=is_probing, is_primary=is_primary)
+    if sample is None:
+        return replace(
+            progress, blocked=before.blocked if is_probing else replace(before.blocked, probing_s=0)
+        )
+    if not (waits := before.blocked.waits & sample.io_waits):
+        return replace(progress, blocked=BlockedIo(sample.io_waits))
+    probing_s = before.blocked.probing_s + ROUND_S if is_probing else 0
+    return replace(progress, blocked=BlockedIo(waits, before.blocked.waiting_s + ROUND_S, probing_s))
+
+
+def _track_position(
+    before: Progress, sample: Sample | None, *, is_probing: bool, is_primary: bool
+) -> Progress:
     if sample is None and is_primary and not before.last.is_primary:
         return Progress(Sample(is_primary=True))
     if sample is None:
@@ -113,7 +143,7 @@ def track_progress(
 def summarize_progress(progress: Progress) -> Findings:
     """Return the stall of a primary or a standby."""
     if progress.last.is_primary:
-        return Findings(write_stall_s=max(progress.waiting_s, progress.probing_s))
+        return Findings(write_stall_s=max(progress.waiting_s, progress.probing_s, progress.blocked.probing_s))
     return Findings(replay_stall_s=progress.waiting_s, is_replay_suspended=progress.last.replay.state == "T")
 
 
@@ -124,6 +154,9 @@ def take_sample(instance: Instance) -> Sample | None:
         return Sample()
     with suppress(OperationError, OSError, UnreadableError):
         sample = sql.query_row(instance, _SAMPLE, Sample)
+        if sample.is_primary:
+            activities = ((pid, read_activity(pid)) for pid in sample.io_pids)
+            return replace(sample, io_waits=frozenset(wait for wait in activities if wait[1].state == "D"))
         return replace(sample, replay=read_activity(sample.replay_pid)) if sample.replay_pid else sample
     return None
 
@@ -141,9 +174,8 @@ def read_activity(pid: int) -> Activity:
 
 
 def start_disk_probe(instance: Instance) -> subprocess.Popen[bytes]:
-    """Start a process that exits once the disks of the data and the WAL have completed or refused a write."""
-    files = (str(directory / _PROBE_FILE) for directory in (instance.data, instance.data / "pg_wal"))
-    words = ("/bin/sh", "-c", _PROBE_SCRIPT, "sh", *files)
+    """Start a process that exits once every volume of the copy has completed or refused a write."""
+    words = ("/bin/sh", "-c", _PROBE_SCRIPT, "sh", str(instance.data), _PROBE_FILE)
     # Without the resource's variables, a stop does not wait for it.
     return instance.spawn(
         words, subprocess.DEVNULL, subprocess.DEVNULL, detach=True, variables={"PATH": PROGRAM_PATH}

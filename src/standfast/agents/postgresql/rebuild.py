@@ -16,8 +16,8 @@ import subprocess
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from msgspec import Struct
@@ -29,6 +29,7 @@ from standfast.agents.postgresql.instance import (
     Following,
     Instance,
     LocalState,
+    find_wal_volume,
     read_text,
     switch_user,
     update_file,
@@ -38,17 +39,20 @@ from standfast.agents.postgresql.shared_config import install_config, list_local
 from standfast.agents.postgresql.shell_commands import build_command_environment, expand_command
 from standfast.agents.postgresql.standby import describe_unknown_data, holds_unused_database
 from standfast.agents.postgresql.standby_files import inspect_standby
-from standfast.agents.postgresql.timelines import is_on_timeline
+from standfast.agents.postgresql.timelines import is_on_timeline, is_segment_of
 from standfast.decoding import from_json
+from standfast.linux.file_replacement import sync_directory
 from standfast.linux.waiting import wait_until
 from standfast.wire.postgresql_names import derive_standby_name
-from standfast.wire.replica_agent import ReplicaState
+from standfast.wire.replica_agent import RESEED_COMMAND, ReplicaState
 
 STALL_S_MAX = 900.0  # longest time without progress; checkpoints and the final fsync print nothing
 MEASURE_S = 5.0  # interval for measuring what a silent command has restored
 
 _PERCENT = re.compile(rb"\(([0-9]{1,3})%\)")
 _TAIL_BYTES = 400
+_LINKED_WAL = "rewind-wal"  # a stage with hard links to the WAL of a copy that is being rewound
+_LABEL_SEGMENT = re.compile(r"^START WAL LOCATION: .*\(file [0-9A-F]{8}([0-9A-F]{16})\)", re.MULTILINE)
 _TABLESPACES = """select jsonb_agg(r) from (
     select oid::text, pg_tablespace_location(oid) as location, pg_tablespace_size(oid) as size from pg_tablespace) r"""
 
@@ -65,6 +69,7 @@ def rebuild(instance: Instance, kind: str) -> None:
     """Rewind or seed the copy. A failure is left in the agent's state."""
     try:
         staging.finish_move(instance)
+        staging.discard_stage(instance, _LINKED_WAL)
         save_local_includes(instance)
         if kind == ReplicaState.REWINDING:
             _rewind(instance)
@@ -138,9 +143,42 @@ def _rewind(instance: Instance) -> None:
     staged = instance.relocate(layout.locate_stage(instance, "rewind"))
     wal_spool.unshare_segments(staged.data / "pg_wal")
     options = ("--no-ensure-shutdown", f"--target-pgdata={staged.data}", f"--source-server={conninfo}")
-    _run_with_progress(instance, ReplicaState.REWINDING, (program, *options, "--progress"))
+    with _keep_common_wal(instance, staged):
+        _run_with_progress(instance, ReplicaState.REWINDING, (program, *options, "--progress"))
     configure_stage(staged)
     staging.activate(instance, "rewind", state=LocalState(is_rewound=True, following=_read_following(staged)))
+
+
+@contextmanager
+def _keep_common_wal(instance: Instance, staged: Instance) -> Iterator[None]:
+    """Put back the WAL from before the fork that pg_rewind deletes because the source no longer has it.
+
+    The recovery begins where the last common checkpoint began. pg_rewind keeps at most the WAL from where it ended.
+    """
+    wal, volume = staged.data / "pg_wal", find_wal_volume(staged.data)
+    if volume:
+        links = staging.create_part(instance, layout.get_volume(volume), _LINKED_WAL)
+    else:
+        links = staging.create_stage(instance, _LINKED_WAL)
+    try:
+        segment_bytes = staged.read_segment_bytes()
+        with suppress(OSError):  # the source may have all that is needed
+            for segment in wal.glob("[0-9A-F]" * 24):
+                (links / segment.name).hardlink_to(segment)
+        yield
+        history, first = (
+            read_newest_history(staged),
+            _LABEL_SEGMENT.search(read_text(staged.data / "backup_label")),
+        )
+        for link in links.iterdir():
+            is_needed = (
+                first and link.name[8:] >= first[1] and is_segment_of(history, link.name, segment_bytes)
+            )
+            if is_needed and not (wal / link.name).exists():
+                link.rename(wal / link.name)
+        sync_directory(wal)
+    finally:
+        staging.discard_stage(instance, _LINKED_WAL)
 
 
 def _seed(instance: Instance) -> None:
@@ -167,7 +205,7 @@ def _seed(instance: Instance) -> None:
         if tablespace.location.startswith("/")
     }
     layout.check_layout(instance, locations.values(), version)
-    _check_space(instance, tablespaces, locations)
+    _make_room(instance, tablespaces, locations)
     _stop_server(instance)
     is_restored = _try_seed_command(instance, locations, sum(tablespace.size for tablespace in tablespaces))
     if not is_restored:
@@ -189,19 +227,47 @@ def _read_following(staged: Instance) -> Following:
     return Following(staged.read_control_file().identity, int(read_newest_history(staged)[-1].name))
 
 
-def _check_space(instance: Instance, tablespaces: list[Tablespace], locations: Mapping[str, Path]) -> None:
+def _make_room(instance: Instance, tablespaces: list[Tablespace], locations: Mapping[str, Path]) -> None:
+    """Delete the old data if the new ones fit only in their place. Raises OperationError if they do not fit.
+
+    Only an operator's reseed gives up the live data, and only if they are an ordinary copy of the database.
+    """
+    if not _describe_shortage(instance, tablespaces, locations):
+        return
+    staging.discard_stage(instance, "previous")
+    if not (shortage := _describe_shortage(instance, tablespaces, locations)):
+        return
+    old = (instance.data, *layout.list_tablespaces(instance.data).values())
+    if describe_unknown_data(instance) or _describe_shortage(instance, tablespaces, locations, old):
+        raise OperationError(Exit.GENERIC, f"{shortage}; free some space")
+    if not instance.order.discard or instance.order.discard != instance.state.data_id:
+        raise OperationError(
+            Exit.GENERIC, f"{shortage}; to delete this copy's data first, run: {RESEED_COMMAND}"
+        )
+    _stop_server(instance)
+    staging.set_aside(instance, "previous")
+    staging.discard_stage(instance, "previous")
+
+
+def _describe_shortage(
+    instance: Instance,
+    tablespaces: list[Tablespace],
+    locations: Mapping[str, Path],
+    deleted: Sequence[Path] = (),
+) -> str:
+    """Return which disk would be too small for the source's data even without the `deleted` directories, or ""."""
     base = staging.create_stage(instance, "seed")
     needed, directories = Counter[int](), {}
+    for directory in filter(Path.exists, deleted):
+        needed[directory.stat().st_dev] -= _measure_files(directory)
     for tablespace in tablespaces:
         directory = locations.get(tablespace.oid, base.parent)
         directories[device := directory.stat().st_dev] = directory
         needed[device] += tablespace.size
-    for device, size in needed.items():
-        if (free := shutil.disk_usage(directories[device]).free) < size:
-            raise OperationError(
-                Exit.GENERIC,
-                f"{directories[device]} has {free >> 20} MiB free, but the database needs {size >> 20} MiB; free some space",
-            )
+    for device, directory in directories.items():
+        if (free := shutil.disk_usage(directory).free) < needed[device]:
+            return f"{directory} has {free >> 20} MiB free, but the database needs {needed[device] >> 20} MiB"
+    return ""
 
 
 def _try_seed_command(instance: Instance, locations: Mapping[str, Path], size: int) -> bool:

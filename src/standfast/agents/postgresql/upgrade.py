@@ -48,6 +48,7 @@ from standfast.agents.postgresql.instance import (
 from standfast.agents.postgresql.offline_server import LOG, STAGE
 from standfast.decoding import UnreadableError, from_json
 from standfast.linux.waiting import wait_until
+from standfast.wire.postgresql_formats import describe_unsupported_version
 from standfast.wire.steps.postgresql_losses import SUBSCRIPTIONS_QUERY, UNLOGGED_QUERY, abbreviate_names
 from standfast.wire.steps.replacements import DataFacts, ReplaceData
 
@@ -129,9 +130,12 @@ def check_node(old: Instance, new: Instance, step: ReplaceData) -> None:
         update_file(old.work / _INITDB_OPTIONS, json.encode(_list_initdb_options(old)).decode())
         update_file(old.work / LOG, "")
         try:
-            _run_pg_upgrade(
-                old, _create_cluster(old, new, old, _CHECK_STAGE), "--check", *_list_options(step)
-            )
+            trial = _create_cluster(old, new, old, _CHECK_STAGE)
+            if problem := describe_unsupported_version(
+                trial.read_version(), trial.read_control_file().format_version
+            ):
+                raise OperationError(Exit.NOT_INSTALLED, problem)
+            _run_pg_upgrade(old, trial, "--check", *_list_options(step))
         finally:
             staging.discard_stage(old, _CHECK_STAGE)
 

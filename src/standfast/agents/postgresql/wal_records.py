@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterator
 from msgspec import Struct
 
 from standfast.agents.postgresql.crc32c import compute_crc32c
+from standfast.wire.postgresql_formats import OVERWRITE_FLAGS
 
 RECORD_BYTES_MAX = 2**30  # PostgreSQL cannot read a longer record
 
@@ -25,8 +26,7 @@ _PAGE_HEADER = struct.Struct("=HH4xQI")  # xlp_magic, xlp_info, xlp_pageaddr and
 _RECORD_HEADER = struct.Struct("=I4xQBB2xI")  # xl_tot_len, xl_prev, xl_info, xl_rmid and xl_crc
 _RECORD_LENGTH = struct.Struct("=I")
 _CHECKED_HEADER_BYTES = 20  # of a record; the checksum covers its data, and then its header up to xl_crc
-_CONTINUES, _IS_LONG, _OVERWRITES, _ALL_FLAGS = 0x1, 0x2, 0x8, 0xF  # in xlp_info
-_MAGIC_FAMILY = 0xD1  # the high byte of xlp_magic; the low one differs between major versions
+_CONTINUES, _IS_LONG = 0x1, 0x2  # in xlp_info
 _XLOG_MANAGER, _SWITCH, _KIND_MASK = 0, 0x40, 0xF0  # xl_rmid and xl_info of a segment switch
 _SHORT_HEADER_BYTES, _LONG_HEADER_BYTES = 24, 40  # of a page; the first one of a segment has the long form
 _ALIGNMENT = 8
@@ -53,6 +53,7 @@ class _Page(Struct, frozen=True):
     flags: int
     header_bytes: int
     remaining: int  # of a record that has begun on an earlier page
+    abandons_record: bool  # it begins with a new record in place of that remainder
 
 
 class WalReader:
@@ -103,11 +104,12 @@ class WalReader:
             return None
         magic, flags, stated_address, remaining = _PAGE_HEADER.unpack_from(content)
         is_first = address % self._layout.segment_bytes == 0
-        if magic >> 8 != _MAGIC_FAMILY or stated_address != address:
+        if (overwrites := OVERWRITE_FLAGS.get(magic)) is None or stated_address != address:
             return None
-        if flags & ~_ALL_FLAGS or bool(flags & _IS_LONG) != is_first:
+        if flags >= 2 * overwrites or bool(flags & _IS_LONG) != is_first:
             return None
-        self._page = _Page(address, content, flags, get_header_bytes(address, self._layout), remaining)
+        header_bytes = get_header_bytes(address, self._layout)
+        self._page = _Page(address, content, flags, header_bytes, remaining, bool(flags & overwrites))
         return self._page
 
     def _append_record(self, chain: Chain) -> Chain | None:
@@ -131,7 +133,7 @@ class WalReader:
         while page:
             offset = max(position - page.address, page.header_bytes)
             # A primary that has crashed in mid-record abandons that record, and begins the next page with another.
-            if not parts or page.flags & _OVERWRITES:
+            if not parts or page.abandons_record:
                 if offset + _RECORD_LENGTH.size > size or (
                     offset == page.header_bytes and page.flags & _CONTINUES
                 ):

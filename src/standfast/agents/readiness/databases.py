@@ -25,6 +25,7 @@ from standfast.agents.readiness.programs import (
 )
 from standfast.agents.readiness.servers import require_server_program
 from standfast.agents.servers.mysql import query_default_data_directory
+from standfast.wire.postgresql_formats import describe_unsupported_version
 
 _MARIADB, _REDIS = "/usr/sbin/mariadbd", "/usr/bin/redis-server"
 _POSTGRES_PROGRAMS = ("usr/lib/postgresql/{}/bin/postgres", "usr/pgsql-{}/bin/postgres")
@@ -202,11 +203,15 @@ def _require_postgres_data(check: Inspection, path: str, account: pwd.struct_pas
 
 def check_postgresql_replica(check: Inspection) -> None:
     """Check a copy of a replicated database. Its agent creates the data, and monitors the configuration itself."""
-    check.require_user(check.get("user") or "postgres")
+    account = check.require_user(check.get("user") or "postgres")
     if bindir := check.get("bindir"):
-        require_program(check, f"{bindir}/postgres")
+        program = f"{bindir}/postgres" if require_program(check, f"{bindir}/postgres") else ""
     else:
-        _require_postgres(check, check.get("directory"), "")
+        program = _require_postgres(check, check.get("directory"), "")
+    output = run_query((program, "--version"), account).stdout if account and program else ""
+    found = re.search(r"\(PostgreSQL\) ([0-9]+)", output)
+    if found and (problem := describe_unsupported_version(found[1])):
+        check.report_fault(*problem.split("; "))
 
 
 def _require_postgres(check: Inspection, data: str, config: str) -> str:

@@ -92,7 +92,10 @@ def _force_promotion(args: Invocation) -> int:
     description="Waits until the copying has begun, and fails if the agent refuses it.",
 )
 def _reseed_copy(args: Invocation) -> int:
-    risk = f"The data on {args.node} will be REPLACED with the primary's, even if they belong to another database."
+    risk = (
+        f"The data on {args.node} will be REPLACED with the primary's, even if they belong to another database.\n"
+        "If the disk has no room for both, an outdated copy of this database is deleted first."
+    )
     result = f"The reseed of {args.node} has begun; see its progress with: {PROGRAM} status"
     return _change_copy(args, ReplicaAction.RESEED, risk, result)
 

@@ -62,6 +62,7 @@ from standfast.cluster.store.store_replication import write_record
 from standfast.conf.policy_model import ReplicationPolicy
 from standfast.ids import NodeId, ServiceName
 from standfast.services.state.record import Goal
+from standfast.wire.protocol_versions import SAFE_DEFAULTS_SINCE
 from standfast.wire.reasons import NO_REASON, ReasonCode
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
 
@@ -87,7 +88,7 @@ def update_replica_sets(state: ClusterState, joiners: Collection[Joiner] = ()) -
         state = reserve_offset(state, name)
         view = CloneView(state, name)
         state = put_replica_set(state, name, _remember_async_commits(state.replicas[name]))
-        state = put_replica_set(state, name, _drop_obsolete_entries(state.replicas[name], view))
+        state = put_replica_set(state, name, _drop_obsolete_entries(state, view))
         if (is_cut_off := is_primary_cut_off(state, view)) != state.replicas[name].is_cut_off:
             state = put_replica_set(state, name, replace(state.replicas[name], is_cut_off=is_cut_off))
         is_minority = bool(find_majority_obstacle(state, state.replicas[name]))
@@ -143,12 +144,15 @@ def _remember_async_commits(replicas: ReplicaSet) -> ReplicaSet:
     return replace(replicas, async_commits=describe_async_commits(fact.report))
 
 
-def _drop_obsolete_entries(replicas: ReplicaSet, view: CloneView) -> ReplicaSet:
+def _drop_obsolete_entries(state: ClusterState, view: CloneView) -> ReplicaSet:
+    """Forget the reports of stopped copies, and each reseed whose data have been replaced or promoted."""
+    replicas = state.replicas[view.name]
+    secondaries = set(view.nodes) - {view.owner}
     reports = {node: fact for node, fact in replicas.reports.items() if node in view.running}
     discards = tuple(
         copy
         for copy in replicas.discards
-        if view.is_promoted
+        if (copy.node in secondaries if state.protocol >= SAFE_DEFAULTS_SINCE else view.is_promoted)
         and (copy.node not in reports or reports[copy.node].report.data_id in ("", copy.data_id))
     )
     return replace(replicas, reports=frozendict(reports), discards=discards)
@@ -231,7 +235,7 @@ def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
 
     An election begins only when the primary role has no possible host. It changes the report key, because a position
     measured earlier may lack the last writes. During it, exactly the candidates have a score: force, replay speed,
-    `nosync` and slots only rank them. A score for any other copy could promote stale data.
+    `nosync`, reseeds and slots only rank them. A score for any other copy could promote stale data.
     """
     replicas = state.replicas[view.name]
     if not replicas.is_durable and replicas.version and is_record_durable(state, replicas):
@@ -248,7 +252,9 @@ def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
     election, record = hold_election(state, replicas, view), replicas.record
     forced = find_forced_copy(state, view.name)
     reports = view.select_current_reports(replicas)
-    fastest: Collection[str] = select_fastest_candidates(election.candidates, reports, view.settings.max_lag)
+    discarded = {copy.node for copy in replicas.discards}  # an operator suspects these data
+    trusted = [node for node in election.candidates if node not in discarded] or election.candidates
+    fastest: Collection[str] = select_fastest_candidates(trusted, reports, view.settings.max_lag)
     fastest = [node for node in fastest if node not in view.settings.nosync] or fastest
     fastest = select_slot_holders(fastest, reports, record.primary.node if record else "")
     scores = {node: int(node in fastest) for node in election.candidates}

@@ -29,11 +29,12 @@ from standfast.services.clones.clone_plan import ClonePlan
 from standfast.services.clones.primaries import find_promotion_obstacle
 from standfast.services.clones.promotion_score import INFINITY, compute_promotion_scores
 from standfast.services.state.proposal import ServiceRequest
+from standfast.services.state.sorted_records import upsert_record
 from standfast.services.work.tasks import NotifyCopy, StartService, StopService
 from standfast.wire.attributes import NodeAttribute
 from standfast.wire.health import AgentFailure
 from standfast.wire.operations import Operation
-from standfast.wire.reasons import ReasonCode
+from standfast.wire.reasons import NO_REASON, ReasonCode
 
 ALL = ("node1", "node2", "node3")
 
@@ -672,3 +673,14 @@ def test_withdrawn_promotion_waits_for_a_new_phase():
     # Node 2 is released before the new epoch is durable, and learns of that before it reads its own withdrawal.
     db.world.feed(machine, NotifyEnded("copy:db@node2", db.state.notifications["service:db"].key))
     assert db.run("stored 2 epoch ok", "settle").endswith("pre-promote 12, promote 2, post-promote 12")
+
+
+def test_only_the_election_of_a_replicated_clone_waits_for_a_copy_that_began_to_start_without_a_primary():
+    db = Database(10, 5, 1)
+    start_slowly(db, 3)
+    db.run("ask -d primary:db by=2")
+    restarted = replace(db.state.service("copy:db@node3"), joins_primary=False)
+    state = replace(db.state, services=upsert_record(db.state.services, restarted))
+    role, context = state.service("primary:db"), build_scheduler_context(state, 0)
+    assert find_promotion_obstacle(role, context).code is ReasonCode.PROMOTION_AWAITS_COPY
+    assert not find_promotion_obstacle(role, replace(context, replica_obstacles={"service:db": NO_REASON}))

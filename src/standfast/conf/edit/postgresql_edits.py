@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from standfast.conf.edit.constraint_edits import ConstraintSpec, add_constraint
 from standfast.conf.edit.endpoint_edits import add_tcp_endpoint
 from standfast.conf.edit.named_edits import Settings
+from standfast.conf.edit.node_settings import set_node
 from standfast.conf.edit.resource_edits import ResourceSpec
 from standfast.conf.edit.service_edits import create_service, list_services, set_service
 from standfast.conf.syntax.document import Document
@@ -27,6 +28,15 @@ def add_database(
     clone = {"primaries": "1", "replication": replication}
     document = create_service(document, name, clone, [ResourceSpec(AGENT, {"name": name, **settings})])
     return add_constraint(document, ConstraintSpec(name, "require", tuple(nodes)))
+
+
+def forbid_promotion(document: Document, name: str, nodes: Sequence[str]) -> Document:
+    """Keep the primary of the database `name` off these nodes, by a node attribute."""
+    attribute = f"nofailover-{name}"
+    for node in nodes:
+        document = set_node(document, node, {f"attribute.{attribute}": "1"})
+    rule = ConstraintSpec(name, "require", (), {"attribute": attribute, "not_equals": "1", "for": "primary"})
+    return add_constraint(document, rule) if nodes else document
 
 
 def name_address_services(name: str, address: str | None, read_address: str | None) -> dict[str, str]:

@@ -405,7 +405,7 @@ _POSTGRESQL = GuidedForm(
     title="Replicated PostgreSQL",
     about="A primary and secondaries on local disks, with a virtual IP on the primary",
     requirements=(
-        "The nodes have the same version of PostgreSQL, 15 or later, and its servers are stopped.",
+        "The nodes have the same version of PostgreSQL, 15 to 19, and its servers are stopped.",
         "One node has the database. On the others, the data directory is empty or missing.",
     ),
     alternative=("Adopt a running server instead", "do/adopt"),

@@ -16,6 +16,7 @@ from standfast.conf.load import load
 from standfast.conf.syntax.document import Document
 from standfast.errors import StandfastError
 from standfast.ids import ServiceName
+from standfast.linux.tcp_ports import find_connection_errors
 from standfast.operations.cluster.context import (
     ClusterContext,
     ClusterPlan,
@@ -151,17 +152,25 @@ def _plan_handover(context: ClusterContext, request: AdoptPostgresql, nodes: tup
         text = f"{old[0]} cannot copy tablespaces or a WAL directory; install this release of Standfast there"
         raise StandfastError(text, code="nodes-unfit")
     takeover = plan_takeover({own: server} | {node: targets[node].postgresql or common for node in replicas})
+    if server.setup.patroni and server.setup.patroni.rest_port:
+        _refuse_omitted_members(takeover, server.setup.patroni.rest_port)
     request = replace(request, replication=request.replication or choose_policy(server))
     password, count = secrets.token_hex(16), max(1, min(server.sync_standbys, len(replicas)))
     is_strict_later = request.replication == "strict" and len(takeover.kept) < count
     settings = {"sync_standbys": str(count)} if count > 1 and request.replication != "async" else {}
     if request.replication == "strict" and not is_strict_later:
         settings["replication"] = "strict"
+    for setting, tag in (("nosync", "nosync"), ("noread", "noloadbalance")):
+        if tagged := takeover.list_tagged(tag):
+            settings[setting] = ",".join(tagged)
 
     has_endpoints = fetch_service_status(context).protocol >= SAFE_DEFAULTS_SINCE
 
     def edit(document: Document) -> Document:
         document = _add_clone(document, request.name, server, nodes, password)
+        document = postgresql_edits.forbid_promotion(
+            document, request.name, takeover.list_tagged("nofailover")
+        )
         document = _apply_options(request, clone_service(document, request.name, settings))
         if request.address and has_endpoints:
             return postgresql_edits.add_endpoint(document, request.name, str(server.port))
@@ -192,6 +201,24 @@ def _plan_handover(context: ClusterContext, request: AdoptPostgresql, nodes: tup
         takeover=takeover,
         is_strict_later=is_strict_later,
     )
+
+
+def _refuse_omitted_members(takeover: Takeover, rest_port: int) -> None:
+    """Raise StandfastError if Patroni's REST API answers beside a standby that is not adopted."""
+    known = {"this machine", "127.0.0.1", "::1"}  # a tool on an adopted node is no member
+    for node in takeover.servers:
+        with suppress(OSError, UnicodeError):
+            known.update(str(entry[4][0]) for entry in socket.getaddrinfo(node, None))
+    remote = {
+        receiver.address: receiver.name for receiver in takeover.outsiders if receiver.address not in known
+    }
+    silent = find_connection_errors(remote, rest_port)
+    for address in sorted(remote.keys() - silent.keys()):
+        raise StandfastError(
+            f'Patroni runs "{remote[address]}" at {address}, and would promote a second primary once it is resumed; '
+            "add that node to --replicas, or stop and disable Patroni there",
+            code="nodes-unfit",
+        )
 
 
 def _offer_requires_quorum(

@@ -21,6 +21,11 @@ from standfast.wire.steps.postgresql_steps import (
 
 # The agent sets these on every copy, whatever the files say.
 _MANAGED = frozenset({"port", "listen_addresses", *REPLICATION_SETTINGS})
+_TAG_EFFECTS = {
+    "nofailover": "never promote the copy on",
+    "noloadbalance": "send no readers to",
+    "nosync": "let no commit wait for",
+}
 
 
 class Takeover(Struct, frozen=True, kw_only=True):
@@ -30,6 +35,11 @@ class Takeover(Struct, frozen=True, kw_only=True):
     kept: tuple[str, ...]  # the nodes whose standbys keep their data
     changes: tuple[str, ...]
     warnings: tuple[str, ...]
+    outsiders: tuple[WalReceiver, ...] = ()  # the receivers that are not adopted
+
+    def list_tagged(self, tag: str) -> list[str]:
+        """Return the nodes whose Patroni has a tag."""
+        return [node for node, server in self.servers.items() if _has_tag(server, tag)]
 
 
 def plan_takeover(servers: Mapping[str, PostgresqlServer]) -> Takeover:
@@ -73,6 +83,7 @@ def plan_takeover(servers: Mapping[str, PostgresqlServer]) -> Takeover:
         kept=tuple(upstreams),
         changes=(*_describe_changes(planned), *_describe_receivers(foreign)),
         warnings=tuple(_list_warnings(planned, foreign, shared)),
+        outsiders=tuple(receiver for _, receiver in foreign),
     )
 
 
@@ -80,6 +91,10 @@ def choose_policy(primary: PostgresqlServer) -> str:
     """Return the replication policy that keeps writes blocked without a standby if they are now."""
     patroni = primary.setup.patroni
     return "strict" if (patroni.is_strict if patroni else primary.sync_standbys) else "degrade"
+
+
+def _has_tag(server: PostgresqlServer, tag: str) -> bool:
+    return server.setup.patroni is not None and tag in server.setup.patroni.tags
 
 
 def _list_foreign_receivers(own: str, setups: Mapping[str, NodeSetup]) -> list[tuple[str, WalReceiver]]:
@@ -105,6 +120,9 @@ def _describe_changes(servers: Mapping[str, PostgresqlServer]) -> Iterator[str]:
     primary = next(iter(servers.values())).setup
     with_patroni = [node for node, server in servers.items() if server.setup.patroni]
     yield from describe_action("stop Patroni, and prevent systemd from starting it on", with_patroni)
+    for tag, effect in _TAG_EFFECTS.items():
+        tagged = (node for node, server in servers.items() if _has_tag(server, tag))
+        yield from describe_action(f"as with Patroni's tag {tag}, {effect}", tagged)
     if settings := primary.command_line:
         yield f"move these settings from the command line to postgresql.conf: {', '.join(sorted(settings))}"
     for node, server in servers.items():

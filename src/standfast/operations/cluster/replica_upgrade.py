@@ -13,6 +13,7 @@ from standfast.operations.cluster import replacement
 from standfast.operations.cluster.context import ClusterContext, ClusterResult
 from standfast.operations.cluster.replacement import Database, ReplacementPlan
 from standfast.operations.config.change import ChangeConfig
+from standfast.wire.postgresql_formats import describe_unsupported_version
 from standfast.wire.steps.postgresql_losses import add_losses, describe_unlogged_loss, list_losses
 from standfast.wire.steps.replacements import DataAction, DataFacts, ReplaceData, Replacement, ReplacementKind
 
@@ -143,6 +144,8 @@ def _check_versions(facts: Mapping[str, DataFacts], primary: str) -> tuple[int, 
     if new <= old:
         text = f"the database has version {old}, and these programs {new}; choose the --bindir of a later version"
         raise StandfastError(text, code="request-failed")
+    if problem := describe_unsupported_version(str(new)):
+        raise StandfastError(problem, code="request-failed")
     if odd := next((node for node, data_facts in facts.items() if data_facts.other_version != new), None):
         text = f"{odd}: the programs have version {facts[odd].other_version}; install PostgreSQL {new} there"
         raise StandfastError(text, code="nodes-unfit")

@@ -106,13 +106,15 @@ def find_promotion_obstacle(primary: ServiceRecord, context: SchedulerContext) -
 
     A copy that has failed or is out of reach may act as a primary, and one that is starting may have the newest data,
     unless a primary has served since its start began. A switchover can wait, and so waits for that one too. So
-    does a promotion while another primary of the clone serves.
+    does a promotion while another primary of the clone serves. In a replicated clone, the election decides which
+    starting copies have data that a vacant role must wait for.
     With requires="quorum", the election itself rules out that a copy whose stop is stuck acknowledges a write.
     """
     counts, reachable = get_counts(context.placement), context.reachable
     obstacle = NO_REASON
     roles = counts.targets.list_records(counts.get_record, get_configured_name(primary.name), Role.PRIMARY)
     is_urgent = primary.owner is None and all(role.state is not ServiceState.STARTED for role in roles)
+    has_election = get_configured_name(primary.name) in context.replica_obstacles
     for copy in counts.targets.list_records(counts.get_record, get_configured_name(primary.name), Role.ANY):
         for nodeid in copy.may_run_on if copy.owner is None else (copy.owner,):
             if nodeid in context.placement.stuck_hosts.get(primary.name, ()):
@@ -125,7 +127,8 @@ def find_promotion_obstacle(primary: ServiceRecord, context: SchedulerContext) -
             ):
                 return ReasonCode.PROMOTION_BLOCKED(service=copy.name)
             is_settled = copy.state in (ServiceState.STARTED, ServiceState.STOPPING)
-            if nodeid not in reachable or not (is_settled or (copy.joins_primary and is_urgent)):
+            is_dispensable = copy.joins_primary or (has_election and _is_other_start(copy, primary))
+            if nodeid not in reachable or not (is_settled or (is_dispensable and is_urgent)):
                 obstacle = obstacle or ReasonCode.PROMOTION_AWAITS_COPY(node=node)
             if _predates_primaries(copy, context.placement):
                 obstacle = obstacle or ReasonCode.PROMOTION_AWAITS_COPY(node=node)
@@ -151,6 +154,12 @@ def explain_missing_successor(role: ServiceRecord, context: SchedulerContext) ->
         f"the remaining copies may lack writes, because they {cause}; let that node take the role again, "
         f"or accept the loss with: standfast service move {quote(name)} NODE --force"
     )
+
+
+def _is_other_start(copy: ServiceRecord, primary: ServiceRecord) -> bool:
+    """Return True if a copy is starting, unless it may be the last primary, which keeps its role after a restart."""
+    is_restart_in_place = primary.last_owner in (None, copy.owner) and copy.early_exits <= 1
+    return copy.state is ServiceState.STARTING and not is_restart_in_place
 
 
 def _is_unconfirmed(role: ServiceRecord, nodeid: NodeId | None, context: SchedulerContext) -> bool:

@@ -24,13 +24,9 @@ from standfast.steps.postgresql.patroni_config import (
     parse_dynamic_config,
     parse_local_settings,
 )
-from standfast.wire.steps.postgresql_steps import PatroniSetup
+from standfast.wire.steps.postgresql_steps import TRANSLATED_TAGS, PatroniSetup
 
 _REPLACEMENTS = {  # by tag or hook
-    "nosync": "afterwards, run: standfast service set SERVICE nosync=NODES",
-    "sync_priority": "for a priority of 0, run afterwards: standfast service set SERVICE nosync=NODES",
-    "noloadbalance": "afterwards, run: standfast service set SERVICE noread=NODES",
-    "nofailover": "see: standfast constraint add",
     "failover_priority": "see: standfast constraint add",
     "callbacks": "a hook resource can run such commands; see: standfast resource add",
 }
@@ -73,16 +69,17 @@ class Patroni:
         configs = (*self._processes.values(), *units.values())
         if not (configs or dynamic):
             return None
-        untranslated = {name for config in configs for name in config.untranslated}
+        features = {name for config in configs for name in config.features}
         warnings += (
             f"Patroni's {name} will no longer apply; {_REPLACEMENTS.get(name, 'it has no equivalent')}"
-            for name in sorted(untranslated)
+            for name in sorted(features.difference(TRANSLATED_TAGS))
         )
         return PatroniSetup(
             units=tuple(sorted(units)),
             rest_port=next((config.rest_port for config in configs if config.rest_port), 0),
             is_strict=bool(dynamic and dynamic.is_strict),
             warnings=tuple(warnings),
+            tags=tuple(tag for tag in TRANSLATED_TAGS if tag in features),
         )
 
     def stop(self, units: Sequence[str]) -> None:

@@ -29,7 +29,7 @@ class LocalConfig(Struct, frozen=True):
 
     data_dir: str  # "" if it is not set
     rest_port: int
-    untranslated: tuple[str, ...]  # the tags and hooks in use, which the cluster does not take over
+    features: tuple[str, ...]  # the tags and hooks in use
 
 
 class _SlotMatcher(Struct, frozen=True):
@@ -116,6 +116,12 @@ def build_local_config(files: Sequence[LocalSettings], environ: Mapping[str, str
         for (section, tag), value in values.items()
         if section == "tags" and _TAG_NAME.fullmatch(str(tag))
     }
+    for priority, flag in (("failover_priority", "nofailover"), ("sync_priority", "nosync")):
+        # The flag takes precedence, even if it is false.
+        if values.get(("tags", flag)) is None and re.fullmatch(
+            "0|-[0-9]+", str(values.get(("tags", priority)))
+        ):
+            used[flag], used[priority] = True, False
     used["callbacks"] = bool(values.get(("postgresql", "callbacks")))
     return LocalConfig(
         directory if isinstance(directory, str) and "\0" not in directory else "",

@@ -18,14 +18,17 @@ from standfast.linux.process_table import read_proc_file, scan_other_processes
 from standfast.steps.postgresql.account import ServerAccount, build_refusal
 from standfast.steps.postgresql.units import find_server_unit
 from standfast.steps.postgresql.volumes import check_layout
+from standfast.wire.postgresql_formats import describe_unsupported_version
 from standfast.wire.steps.node_steps import MESSAGE_BYTES_MAX
 from standfast.wire.steps.postgresql_losses import UNLOGGED_QUERY, abbreviate_names
 from standfast.wire.steps.postgresql_steps import PostgresqlServer
 
 DATABASES_MAX = 500  # whose extensions and tables are checked; each takes a connection
 
+_VERSIONS = (
+    "select current_setting('server_version_num')::int / 10000, pg_control_version from pg_control_system()"
+)
 _PROBLEMS = """select problem from (values
-    (current_setting('server_version_num')::int < 150000, 'it is older than PostgreSQL 15; upgrade it'),
     (pg_is_in_recovery(), 'it is a standby; run this command on the primary'),
     (current_setting('fsync') = 'off', 'fsync is off; set it to on'),
     (current_setting('full_page_writes') = 'off', 'full_page_writes is off; set it to on'),
@@ -142,7 +145,9 @@ def inspect_server(postmaster: Postmaster) -> PostgresqlServer:
     """Describe a running server. Raises RefusedError if it cannot be replicated."""
     data, account = postmaster.data, postmaster.account
     wal_directory = str((data / "pg_wal").resolve()) if (data / "pg_wal").is_symlink() else ""
-    problems = postmaster.run_sql(_PROBLEMS).splitlines()
+    version, _, control_version = postmaster.run_sql(_VERSIONS).partition("|")
+    unsupported = describe_unsupported_version(version, int(control_version))
+    problems = [unsupported] if unsupported else postmaster.run_sql(_PROBLEMS).splitlines()
     if b"\0OCF_RESOURCE_INSTANCE=" in b"\0" + read_proc_file(postmaster.pid, "environ"):
         problems = ["a cluster service already runs it"]
     heading = f"the server in {data} cannot be replicated:"

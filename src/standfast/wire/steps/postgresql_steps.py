@@ -11,6 +11,7 @@ REPLICATION_SETTINGS = (
     "primary_conninfo",
     "primary_slot_name",
 )
+TRANSLATED_TAGS = ("nofailover", "noloadbalance", "nosync")  # of Patroni
 
 
 class WalReceiver(Struct, frozen=True, kw_only=True):
@@ -38,6 +39,7 @@ class PatroniSetup(Struct, frozen=True, kw_only=True):
     rest_port: int  # 0 if it is unknown
     is_strict: bool  # synchronous_mode_strict
     warnings: tuple[str, ...]
+    tags: tuple[str, ...] = ()  # those of TRANSLATED_TAGS that are set
 
 
 class NodeSetup(Struct, frozen=True, kw_only=True):

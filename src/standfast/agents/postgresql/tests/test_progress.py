@@ -17,6 +17,16 @@ FLUSHING = replace(READING, is_waiting=True)
 STANDBY = Sample(position="0/1", replay=Activity("S"))
 
 
+def write_wal_during_io(activities):
+    """Return the samples of a primary that keeps flushing WAL, while one process has these activities in an I/O."""
+    return [
+        replace(
+            READING, position=f"0/{n}", io_waits=frozenset({(7, activity), (8, Activity("D", (bytes(n),)))})
+        )
+        for n, activity in enumerate(activities)
+    ]
+
+
 def run_rounds(samples, *, is_disk_hung, is_primary=True):
     """Return the findings, and whether a test write was started."""
     progress, has_probed = Progress(), False
@@ -42,6 +52,15 @@ def run_rounds(samples, *, is_disk_hung, is_primary=True):
         pytest.param([None] * 61, True, 57, True, id="hung-before-the-first-sample"),
         pytest.param([FLUSHING] * 60 + [replace(FLUSHING, position="0/2")], True, 0, True, id="recovered"),
         pytest.param([FLUSHING] * 60 + [Sample()], True, 0, True, id="stopped"),
+        pytest.param(write_wal_during_io([Activity("D")] * 61), True, 57, True, id="hung-tablespace"),
+        pytest.param(write_wal_during_io([Activity("D")] * 61), False, 0, True, id="wait-for-another-disk"),
+        pytest.param(
+            write_wal_during_io(Activity("D", (bytes(n // 5),)) for n in range(61)),
+            True,
+            0,
+            True,
+            id="slow-checkpoint",
+        ),
     ],
 )
 def test_primary_stalls_only_with_a_write_that_does_not_complete(samples, is_disk_hung, stall_s, has_probed):

@@ -16,7 +16,8 @@ SEEDS = range(40)
 class WalWriter:
     """Appends records as a primary does. `ends` has the position before the first record and after each one."""
 
-    def __init__(self, seed, base=8 * SEGMENT):
+    def __init__(self, seed, base=8 * SEGMENT, magic=0xD110):
+        self.magic = magic
         self.chance, self.base = random.Random(seed), base
         self.content, self.previous, self.ends = bytearray(), base - 64, [base]
         self.checked = []  # each byte that belongs to a record
@@ -48,7 +49,7 @@ class WalWriter:
         if len(self.content) % PAGE == 0:
             is_long = len(self.content) % SEGMENT == 0
             header = struct.pack(
-                "=HHIQI", 0xD110, flags | 2 * is_long, 1, self.base + len(self.content), remaining
+                "=HHIQI", self.magic, flags | 2 * is_long, 1, self.base + len(self.content), remaining
             )
             self.content += header.ljust(40 if is_long else 24, b"\0")
 
@@ -108,14 +109,22 @@ def test_reading_can_begin_before_any_segment_that_a_replay_has_opened(seed):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_record_that_a_crashed_primary_has_abandoned_is_skipped(seed):
-    wal = WalWriter(seed)
+@pytest.mark.parametrize(
+    ("magic", "flag"), [(0xD110, 8), (0xD118, 8 | 4), (0xD122, 4)], ids=["15", "18", "19"]
+)
+def test_record_that_a_crashed_primary_has_abandoned_is_skipped(seed, magic, flag):
+    wal = WalWriter(seed, magic=magic)
     previous, first_page_end = wal.previous, len(wal.content) // PAGE * PAGE + PAGE
     wal.append_record(3 * PAGE)
     del wal.content[first_page_end + wal.chance.choice((0, PAGE)) :]
     wal.previous = previous
-    wal.append_record(16, kind=0xD0, manager=0, first_flags=8)
+    wal.append_record(16, kind=0xD0, manager=0, first_flags=flag)
     assert wal.read_end() == wal.ends[-1]
+
+
+def test_wal_of_an_untested_version_is_not_read():
+    wal = WalWriter(1, magic=0xD123)
+    assert wal.read_end() == wal.base
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -157,3 +157,12 @@ def test_writes_that_block_without_a_standby_still_do(
     count: int, patroni: PatroniSetup | None, policy: str
 ) -> None:
     assert choose_policy(replace(SERVER, sync_standbys=count, setup=NodeSetup(patroni=patroni))) == policy
+
+
+def test_tags_of_patroni_become_settings_and_a_constraint() -> None:
+    tagged = replace(PATRONI, tags=("nofailover", "nosync"))
+    takeover = plan(
+        NodeSetup(receivers=(SECOND,), patroni=PATRONI), NodeSetup(upstream=SECOND, patroni=tagged)
+    )
+    assert "as with Patroni's tag nosync, let no commit wait for vapp2" in takeover.changes
+    assert (takeover.list_tagged("nofailover"), takeover.list_tagged("noloadbalance")) == (["vapp2"], [])

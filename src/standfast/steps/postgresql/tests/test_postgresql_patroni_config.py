@@ -45,10 +45,10 @@ SLOTS = '{"slots": {"barman": null}, "ignore_slots": [{"name": "mine"}, {"plugin
         ),
         ("a: &a {data_dir: /d}\npostgresql:\n  <<: *a", LocalConfig("/d", 0, ())),
         ("postgresql:\n  data_dir: >-\n    /my #data", LocalConfig("/my #data", 0, ())),
-        ("tags: {failover_priority: 0}\npostgresql:", LocalConfig("", 0, ("failover_priority",))),
+        ("tags: {failover_priority: 0}\npostgresql:", LocalConfig("", 0, ("nofailover",))),
         (
             "tags: {sync_priority: 0, nostream: on, clonefrom: 'off', replicatefrom: a, rack: false}",
-            LocalConfig("", 0, ("sync_priority", "nostream", "replicatefrom")),
+            LocalConfig("", 0, ("nostream", "replicatefrom", "nosync")),
         ),
     ],
 )
@@ -60,6 +60,18 @@ def test_later_files_and_the_environment_take_precedence() -> None:
     files = [parse_local_settings(text) for text in (YAML, "", "tags: {nofailover: null, nosync: on}")]
     config = build_local_config(files, {"PATRONI_RESTAPI_LISTEN": "a:1"})
     assert config == LocalConfig("/srv/my data", 1, ("nosync",))
+
+
+@pytest.mark.parametrize(
+    ("tags", "features"),
+    [
+        ("failover_priority: 0, sync_priority: '0'", ("nofailover", "nosync")),
+        ("failover_priority: 2", ("failover_priority",)),
+        ("failover_priority: 0, nofailover: false", ("failover_priority",)),
+    ],
+)
+def test_priority_of_zero_is_the_same_as_its_flag(tags: str, features: tuple[str, ...]) -> None:
+    assert build_local_config([parse_local_settings(f"tags: {{{tags}}}")], {}).features == features
 
 
 @pytest.mark.parametrize(
