@@ -136,7 +136,7 @@ EXCUSED = {
     **dict.fromkeys(
         (
             f"replica {verb}"
-            for verb in ("restore", "upgrade", "declare", "revert", "confirm", "set", "settings")
+            for verb in ("create", "restore", "upgrade", "declare", "revert", "confirm", "set", "settings")
         ),
         _DATA,
     ),

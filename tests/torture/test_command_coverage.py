@@ -43,7 +43,7 @@ EXCUSES = {
         "service debug-*, fence confirm, cluster quorum expect, /fence_tool, /rg_test, /cman_tool expected, /cman_tool votes"
     ),
     "it creates the cluster, which the test does itself; tests/corosync and tests/machines run it": (
-        "cluster setup, replica adopt, replica mirror, lab *"
+        "cluster setup, replica create, replica adopt, replica mirror, lab *"
     ),
     "it discards acknowledged writes, or needs a second version of PostgreSQL; tests/machines runs it": (
         "replica restore, replica upgrade, replica declare, replica revert, replica confirm"

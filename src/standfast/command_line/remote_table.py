@@ -191,6 +191,12 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast replica promote", RemoteForm(_CONFIG, "<service> <node> --force --yes", dry_run="-n")),
     ("standfast replica reseed", RemoteForm(_CONFIG, "<service> <node> --yes", dry_run="-n")),
     # These run programs of the caller's choice as the database's user. A change of cluster.conf can do so as root.
+    ("standfast replica create", RemoteForm(
+        _CONFIG,
+        "<server> --replicas --address --read-address --replication --requires --health-port --name --data "
+        "--bindir --port --initdb --from-command --restore-command --yes --json",
+        dry_run="-n",
+    )),
     ("standfast replica restore", RemoteForm(
         _CONFIG,
         "<service> --restore-command --target-time --target-name --target-lsn --target-timeline --node --yes --json",

@@ -184,6 +184,7 @@ SECTIONS: dict[str, tuple[tuple[str, ...], ...]] = {
         ("replica history", "List the latest promotions with their timelines"),
         ("replica settings", "Show PostgreSQL settings and their history", "standfast.cli.cluster.replica_settings"),
         ("replica set", "Change PostgreSQL settings on all copies", "standfast.cli.cluster.replica_settings"),
+        ("replica create", "Create a PostgreSQL database, empty or from a backup", "standfast.cli.cluster.postgresql"),
         ("replica adopt", "Replicate this node's PostgreSQL server to other nodes", "standfast.cli.cluster.postgresql"),
         ("replica mirror", "Mirror two empty disks with DRBD", "standfast.cli.cluster.drbd_mirror"),
         ("replica promote", "Force the promotion of a copy that may lack acknowledged writes"),

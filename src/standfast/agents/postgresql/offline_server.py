@@ -87,9 +87,13 @@ def run_logged(
 
 
 def run_single_user(
-    instance: Instance, settings: Mapping[str, str], config: Path | None = None, watch: Watcher | None = None
+    instance: Instance,
+    settings: Mapping[str, str],
+    config: Path | None = None,
+    watch: Watcher | None = None,
+    statements: str = "",
 ) -> str:
-    """Recover the data, add the agent's role, and shut them down as a primary.
+    """Recover the data, add the agent's role, run `statements`, one on each line, and shut them down as a primary.
 
     Return the server's log. Raises OperationError.
     """
@@ -102,7 +106,7 @@ def run_single_user(
     options = (f"--{name}={value}" for name, value in {**paths, **_SETTINGS, **settings}.items())
     program = instance.find_program("postgres")
     words = (program, "--single", "-D", str(instance.data), *options, "template1")
-    status, log = run_logged(instance, words, watch, _CREATE_AGENT_ROLE)
+    status, log = run_logged(instance, words, watch, _CREATE_AGENT_ROLE + statements)
     if status:
         cause = next(iter(_FATAL.findall(log)), f"exit status {status}")
         raise OperationError(Exit.GENERIC, f"PostgreSQL failed: {cause}; see {instance.work / LOG}")

@@ -11,6 +11,8 @@ from contextlib import contextmanager, suppress
 from datetime import datetime
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import (
     archive,
@@ -25,7 +27,7 @@ from standfast.agents.postgresql import (
 )
 from standfast.agents.postgresql.declared_data import copy_settings, mark_data, measure_data
 from standfast.agents.postgresql.discarded_periods import LAST_COMMIT, find_end_time, read_checkpoint_time
-from standfast.agents.postgresql.instance import Instance, read_text
+from standfast.agents.postgresql.instance import Instance, read_text, update_file
 from standfast.agents.postgresql.observation import read_newest_history
 from standfast.agents.postgresql.offline_server import LOG, STAGE, TARGET_SETTINGS
 from standfast.agents.postgresql.timelines import parse_lsn
@@ -48,6 +50,7 @@ _REMEDIES = {
     'symbolic link "pg_tblspc/': "a tablespace was created after the backup; "
     "choose a later backup, or restore by hand and run: standfast replica declare",
 }
+_DEFAULT_FILES = {"postgresql.conf": "", "pg_hba.conf": "local all all peer\n", "pg_ident.conf": ""}
 _MAP_LINE = re.compile(r"^([0-9]+) (.*)", re.MULTILINE)
 _RESTORED_SEGMENT = re.compile(r'restored log file "([0-9A-F]{24})" from archive')
 _SWITCH_WAL = """
@@ -78,6 +81,29 @@ def restore_backup(instance: Instance, step: ReplaceData) -> DataFacts:
     mark_data(staged, step.token)
     progress = "".join(f"the last recovered commit was at {time}" for time in LAST_COMMIT.findall(log)[-1:])
     return DataFacts(identity=staged.read_control_file().identity, progress=progress)
+
+
+def restore_foreign_backup(instance: Instance, step: ReplaceData) -> Instance:
+    """Recover the backup of any database in a stage, without regard to the live data. Raises OperationError."""
+    staged = instance.relocate(rebuild.fill_stage(instance, STAGE, step.recovery.command, {}))
+    if (version := staged.read_version()) != str(offline_server.read_programs_version(instance)):
+        raise OperationError(
+            Exit.GENERIC, f"the backup is of PostgreSQL {version}; add the --bindir of that version"
+        )
+    _check_backup(instance, staged, "")
+    _link_tablespaces(staged, {})
+    wal_spool.forget_pending(staged)
+    for name, text in _DEFAULT_FILES.items():  # a backup from Debian's layout has none of these
+        if not (staged.data / name).exists():
+            update_file(staged.data / name, text)
+    # A base backup can have all its WAL.
+    command = step.recovery.restore_command or _read_restore_command(staged, staged.config) or "false"
+    step = replace(step, recovery=replace(step.recovery, restore_command=command))
+    backup_time = read_checkpoint_time(staged)
+    with _forbid_new_tablespaces(staged):
+        log = _recover(instance, staged, step, _build_disk_guard(staged))
+    _check_end(instance, staged, step.recovery, log, archived=0, backup_time=backup_time)
+    return staged
 
 
 def _archive_latest_wal(instance: Instance) -> int:

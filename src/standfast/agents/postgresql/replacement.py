@@ -13,6 +13,7 @@ from msgspec import Struct, json, structs
 
 from standfast.agents.contract import Exit, OperationError, run_catching_errors
 from standfast.agents.postgresql import (
+    creation,
     declared_data,
     leftovers,
     processes,
@@ -70,6 +71,11 @@ def _perform_step(instance: Instance, other: Instance, step: ReplaceData) -> Dat
             with suppress(OSError):  # the stage may have filled the disk
                 _write_result(instance, step, DataFacts(error=CANCELED))
             declared_data.discard_preparation(instance, other)
+        case DataAction.UNDO_CREATE:
+            processes.stop_worker(instance, _WORKER, io.StringIO())
+            if instance.work.exists():
+                declared_data.discard_preparation(instance, other)
+                creation.delete_data(instance, step.token)
         case DataAction.CONFIRM:
             declared_data.delete_old_data(instance, other, step)
         case (
@@ -79,7 +85,7 @@ def _perform_step(instance: Instance, other: Instance, step: ReplaceData) -> Dat
             | DataAction.AWAIT_SETTINGS
         ):
             return DataFacts(settings=setting_changes.perform_step(instance, step), is_done=True)
-        case DataAction.RECOVER | DataAction.UPGRADE | DataAction.INSTALL:
+        case DataAction.CREATE | DataAction.RECOVER | DataAction.UPGRADE | DataAction.INSTALL:
             return _await_worker(instance, step)
     return DataFacts(is_done=True)
 
@@ -135,6 +141,8 @@ def _work(instance: Instance, other: Instance, step: ReplaceData) -> None:
         with leftovers.record_preparation(instance, other, step):
             if step.action is DataAction.RECOVER:
                 facts = recovery.restore_backup(instance, step)
+            elif step.action is DataAction.CREATE:
+                facts = creation.prepare_data(instance, step)
             elif step.action is DataAction.UPGRADE:
                 facts = upgrade.upgrade_data(instance, other, step)
             else:

@@ -1,7 +1,9 @@
-"""standfast replica adopt: turns the PostgreSQL server of this node into a replicated clone."""
+"""standfast replica adopt and create: turn this node's PostgreSQL server, or a new database, into a replicated clone."""
 
 import io
 import ipaddress
+import re
+import shlex
 from functools import partial
 
 from standfast.cli.admin.change import review_change
@@ -9,9 +11,12 @@ from standfast.cli.cluster.operation import (
     OPERATION_OPTIONS,
     run_operation,
 )
+from standfast.cli.cluster.replacement import parse_directory, parse_text
 from standfast.cli.services.operation_runner import FORCE
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.operations.cluster.postgresql import AdoptPostgresql
+from standfast.operations.cluster.postgresql_creation import NewDatabase
+from standfast.wire.steps.replacements import Recovery
 
 
 def _parse_address(text: str) -> str:
@@ -22,24 +27,49 @@ def _parse_address(text: str) -> str:
     return text
 
 
-@Command(
-    "standfast replica adopt",
-    Argument("<server>", "postgresql"),
-    Option("--replicas <nodes>", "The nodes that get a standby, separated by commas (required)", default=""),
+def _parse_port(text: str) -> int:
+    if not re.fullmatch(r"[1-9][0-9]{0,4}", text) or int(text) >= 2**16:
+        raise ValueError("expected a port, such as 5432")
+    return int(text)
+
+
+def _parse_initdb_options(text: str) -> tuple[str, ...]:
+    words = tuple(shlex.split(parse_text(text)))
+    if fixed := next((word for word in words if re.match(r"-[DUX]|--(pg|u|wald)", word)), None):
+        raise ValueError(f"{fixed} is not allowed; the paths and the user are the resource's")
+    return words
+
+
+_SERVER = Argument("<server>", "postgresql")
+_REPLICAS = Option(
+    "--replicas <nodes>", "The nodes that get a standby, separated by commas (required)", default=""
+)
+_ADDRESSES = (
     Option("--address <address>", "The virtual IP of the primary", convert=_parse_address),
     Option(
         "--read-address <address>", "A virtual IP on a standby, for read-only clients", convert=_parse_address
     ),
-    Option(
-        "--replication <degrade|strict|async>",
-        "The replication policy (default: strict if commits wait for a standby now, else degrade)",
-    ),
+)
+_SERVICE_OPTIONS = (
     Option(
         "--requires <fencing|quorum>",
         "What a failover waits for (default: fencing); quorum needs three nodes, but no fence device",
     ),
     Option("--health-port <port>", "Answer the HTTP health checks of load balancers on this port"),
     Option("--name <name>", "The service's name (default: postgresql)", default="postgresql"),
+)
+
+
+@Command(
+    "standfast replica adopt",
+    _SERVER,
+    _REPLICAS,
+    *_ADDRESSES,
+    Option(
+        "--replication <degrade|strict|async>",
+        "The replication policy (default: strict if commits wait for a standby now, else degrade)",
+    ),
+    *_SERVICE_OPTIONS,
     Option("--data <directory>", "The server's data directory, if several are running", default=""),
     *OPERATION_OPTIONS,
     FORCE,
@@ -51,6 +81,54 @@ def _parse_address(text: str) -> str:
 def _adopt_server(args: Invocation) -> int:
     if args.server not in {"postgresql", "postgres"}:
         raise UsageError("only postgresql can be adopted with --replicas")
+    return _replicate_database(args)
+
+
+@Command(
+    "standfast replica create",
+    _SERVER,
+    _REPLICAS,
+    *_ADDRESSES,
+    Option("--replication <degrade|strict|async>", "The replication policy (default: degrade)"),
+    *_SERVICE_OPTIONS,
+    Option("--data <directory>", "The data directory (default: the distribution's)", convert=parse_directory),
+    Option("--bindir <directory>", "PostgreSQL's programs (default: the newest)", convert=parse_directory),
+    Option("--port <port>", "PostgreSQL's port (default: 5432)", convert=_parse_port),
+    Option(
+        "--initdb <options>",
+        "Options of initdb, after --data-checksums --locale=C.UTF-8",
+        convert=_parse_initdb_options,
+    ),
+    Option(
+        "--from-command <shell-command>",
+        "A shell command that restores a backup into the directory %p, as the database's user",
+        convert=parse_text,
+    ),
+    Option(
+        "--restore-command <shell-command>",
+        "PostgreSQL's restore_command for that backup (default: that of the backup tool)",
+        convert=parse_text,
+    ),
+    *OPERATION_OPTIONS,
+    exclusive=("--initdb", "--from-command"),
+    description="Creates the database on this node, and seeds the others. No node may have data in the directory. "
+    "A database from a backup has neither the archive nor the subscriptions of its original.",
+)
+def _create_database(args: Invocation) -> int:
+    if args.server not in {"postgresql", "postgres"}:
+        raise UsageError("only postgresql can be created; for disks, see: standfast replica mirror")
+    if args.restore_command and not args.from_command:
+        raise UsageError("--restore-command needs --from-command")
+    new = NewDatabase(
+        bindir=args.bindir or "",
+        port=args.port or 5432,
+        initdb_options=args.initdb or (),
+        recovery=Recovery(command=args.from_command or "", restore_command=args.restore_command or ""),
+    )
+    return _replicate_database(args, new)
+
+
+def _replicate_database(args: Invocation, new: NewDatabase | None = None) -> int:
     if not args.replicas:
         raise UsageError("name the nodes for the standbys, such as --replicas node2,node3")
     # The adoption has its own plan, so that of the configuration change is not printed.
@@ -60,11 +138,12 @@ def _adopt_server(args: Invocation) -> int:
         name=args.name.removeprefix("service:"),
         replicas=tuple(args.replicas.split(",")),
         review=partial(review_change, quiet),
-        data=args.data,
+        data=args.data or "",
         address=args.address,
         read_address=args.read_address,
         replication=args.replication,
         requires=args.requires,
         health_port=args.health_port,
+        new=new,
     )
     return run_operation(args, operation)

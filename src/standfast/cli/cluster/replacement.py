@@ -17,14 +17,16 @@ _SERVICE = Argument("<service>", "A replicated PostgreSQL database")
 _RESUME = "Repeat the command to resume it."
 
 
-def _parse_text(text: str) -> str:
+def parse_text(text: str) -> str:
+    """Return an option's value if it is one line. Raises ValueError."""
     if not text.strip() or not text.isprintable():
         raise ValueError("expected one line of text")
     return text
 
 
-def _parse_directory(text: str) -> str:
-    if not re.fullmatch(r"(/(?!\.\.?(/|$))[^/]+)+/?", _parse_text(text)):
+def parse_directory(text: str) -> str:
+    """Return an absolute path without a final slash. Raises ValueError."""
+    if not re.fullmatch(r"(/(?!\.\.?(/|$))[^/]+)+/?", parse_text(text)):
         raise ValueError("expected an absolute path, such as /usr/lib/postgresql/18/bin")
     return text.rstrip("/")
 
@@ -62,16 +64,16 @@ def _get_service(args: Invocation) -> ServiceName:
         "--command <shell-command>",
         "A shell command that restores a backup into the directory %p, as the database's user",
         key="backup_command",
-        convert=_parse_text,
+        convert=parse_text,
         required=True,
     ),
     Option(
         "--restore-command <shell-command>",
         "PostgreSQL's restore_command (default: that of the backup tool, or of the server)",
-        convert=_parse_text,
+        convert=parse_text,
     ),
     Option("--target-time <timestamp>", "Recover up to this time", convert=_parse_time),
-    Option("--target-name <name>", "Recover up to this restore point", convert=_parse_text),
+    Option("--target-name <name>", "Recover up to this restore point", convert=parse_text),
     Option("--target-lsn <lsn>", "Recover up to this WAL position", convert=_parse_lsn),
     Option(
         "--target-timeline <number>", "Follow this timeline (default: the primary's)", convert=_parse_timeline
@@ -99,13 +101,11 @@ def _restore_backup(args: Invocation) -> int:
 @Command(
     "standfast replica upgrade",
     _SERVICE,
-    Option(
-        "--bindir <directory>", "The programs of the new version", convert=_parse_directory, required=True
-    ),
+    Option("--bindir <directory>", "The programs of the new version", convert=parse_directory, required=True),
     Option(
         "--directory <directory>",
         "The new data directory (default: the current path with the new version in it, if that is on the same volumes)",
-        convert=_parse_directory,
+        convert=parse_directory,
     ),
     Option(
         "--jobs <number>",

@@ -1,10 +1,11 @@
-"""Turns the PostgreSQL server of this node into a replicated clone."""
+"""Turns the PostgreSQL server of this node, or a new database, into a replicated clone."""
 
 import ipaddress
 import secrets
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from pathlib import PurePath
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -25,6 +26,7 @@ from standfast.operations.cluster.context import (
     undo_on_failure,
 )
 from standfast.operations.cluster.coordinator import LocalCoordinator
+from standfast.operations.cluster.postgresql_creation import FirstData, NewDatabase
 from standfast.operations.cluster.postgresql_standbys import Takeover, choose_policy, plan_takeover
 from standfast.operations.cluster.preflight import find_blocked_nodes, refuse_problems
 from standfast.operations.cluster.replica_progress import fetch_service_status, wait_for_standbys
@@ -75,12 +77,16 @@ class AdoptPostgresql(Struct, frozen=True, kw_only=True):
     replication: str | None = None
     requires: str | None = None  # "fencing" or "quorum"
     health_port: str | None = None
+    new: NewDatabase | None = None  # create this database, instead of adopting a server
 
     def plan(self, context: ClusterContext) -> AdoptionPlan:
         """Check the nodes, the server and the new configuration."""
         nodes = _choose_nodes(context, self)
         _check_addresses(context, self)
         is_new = self.name not in list_services(context.coordinator.read_config())
+        if not is_new and self.new and self.new != NewDatabase():
+            text = f'service "{self.name}" already exists; choose another --name, or see: standfast replica restore'
+            raise StandfastError(text, code="request-failed")
         return (_plan_handover if is_new else _plan_update)(context, self, nodes)
 
     def execute(self, context: ClusterContext, plan: AdoptionPlan) -> ClusterResult:
@@ -142,16 +148,24 @@ def _plan_handover(context: ClusterContext, request: AdoptPostgresql, nodes: tup
     access = context.access
     own, *replicas = nodes
     access.connect(nodes)
-    server = access.run_step(own, InspectPostgresql(request.data)).postgresql
+    new = request.new
+    inspection = InspectPostgresql(request.data)
+    if new:
+        inspection = replace(inspection, is_new=True, bindir=new.bindir, port=new.port)
+    server = access.run_step(own, inspection).postgresql
     assert server is not None
     common = replace(server, setup=NodeSetup())
-    targets = access.map(replicas, lambda node: access.run_step(node, CheckPostgresqlTarget(common)))
+    targets = access.map(
+        nodes if new else replicas, lambda node: access.run_step(node, CheckPostgresqlTarget(common))
+    )
     if (server.wal_directory or server.tablespaces) and (
         old := [n for n in replicas if not targets[n].postgresql]
     ):
         text = f"{old[0]} cannot copy tablespaces or a WAL directory; install this release of Standfast there"
         raise StandfastError(text, code="nodes-unfit")
-    takeover = plan_takeover({own: server} | {node: targets[node].postgresql or common for node in replicas})
+    takeover = plan_takeover(
+        {own: server} | {node: result.postgresql or common for node, result in targets.items()}
+    )
     if server.setup.patroni and server.setup.patroni.rest_port:
         _refuse_omitted_members(takeover, server.setup.patroni.rest_port)
     request = replace(request, replication=request.replication or choose_policy(server))
@@ -188,12 +202,21 @@ def _plan_handover(context: ClusterContext, request: AdoptPostgresql, nodes: tup
         context.reporter.warn(
             f"Patroni's REST API stops; if a load balancer checks it, add --health-port {patroni.rest_port or 'PORT'}"
         )
+    if new:
+        context.reporter.warn(
+            f"to admit clients, add them to pg_hba.conf in {PurePath(server.config_file).parent} on the primary, "
+            f"then run: standfast service reload {request.name}"
+        )
     _offer_requires_quorum(context, request, change, nodes)
-    changes = _describe_plan(request, takeover, [node for node in replicas if targets[node].changed])
+    changes = _describe_plan(
+        request, takeover, [node for node in nodes if node in targets and targets[node].changed]
+    )
     return AdoptionPlan(
         summary="",
         changes=changes,
-        consequence=add_losses("restarts PostgreSQL", server.unlogged_tables),
+        consequence="creates a database"
+        if new
+        else add_losses("restarts PostgreSQL", server.unlogged_tables),
         losses=list_losses(ServiceName(f"service:{request.name}"), server.unlogged_tables),
         diff=change.diff,
         nodes=nodes,
@@ -251,21 +274,32 @@ def _hand_over_servers(
             names, lambda node: access.run_step(node, ReleasePostgresql(servers[node], action), RELEASE_S_MAX)
         )
 
+    parameters = _list_parameters(servers[own]) | {"name": request.name}
+    first = FirstData(context, own, request.new, parameters) if request.new else None
+
     def undo() -> None:
         if request.name not in list_services(context.coordinator.read_config()):
+            if first:
+                first.delete()
             run_on(nodes, ReleaseAction.UNDO)
 
     with undo_on_failure(context, "restoring the servers and their units", undo):
+        if first:
+            first.prepare()
         if with_patroni := [node for node in nodes if servers[node].setup.patroni]:
             context.reporter.report(f"Stopping Patroni on {', '.join(with_patroni)}")
         if takeover.kept:
             context.reporter.report("Taking a checkpoint, and waiting for the secondaries to catch up")
         run_on(prepared, ReleaseAction.PREPARE_STANDBY)
-        run_on([own], ReleaseAction.PREPARE_PRIMARY)
+        run_on([own], ReleaseAction.PREPARE_STANDBY if first else ReleaseAction.PREPARE_PRIMARY)
         run_on([node for node in replicas if node not in takeover.kept], ReleaseAction.STANDBY)
-        context.reporter.report(f"Restarting PostgreSQL on {', '.join((own, *takeover.kept))}")
-        run_on(takeover.kept, ReleaseAction.STANDBY)
-        run_on([own], ReleaseAction.PRIMARY)
+        if first:
+            run_on([own], ReleaseAction.STANDBY)
+            first.install()
+        else:
+            context.reporter.report(f"Restarting PostgreSQL on {', '.join((own, *takeover.kept))}")
+            run_on(takeover.kept, ReleaseAction.STANDBY)
+            run_on([own], ReleaseAction.PRIMARY)
         _apply_edit(context, request, plan.edit)
     try:
         run_on(nodes, ReleaseAction.COMMIT)
@@ -329,14 +363,16 @@ def _describe_plan(
     request: AdoptPostgresql, takeover: Takeover, with_unused: Sequence[str]
 ) -> tuple[str, ...]:
     nodes = own, *replicas = list(takeover.servers)
-    server = takeover.servers[own]
+    server, new = takeover.servers[own], request.new
+    verb, size = ("start", "") if new else ("restart", f"{server.size >> 20} MiB, ")
     return (
         *takeover.changes,
         *describe_action(f"prevent systemd from starting {server.unit or 'the server'} on", nodes),
         *describe_action(
             f"stop the unused database and rename it to {server.directory}.unused on", with_unused
         ),
-        f"restart PostgreSQL {server.version} on {own} as service {request.name}, listening on all addresses",
+        *(new.describe(server, own) if new else ()),
+        f"{verb} PostgreSQL {server.version} on {own} as service {request.name}, listening on all addresses",
         *describe_unlogged_loss(server.unlogged_tables),
         *describe_action("keep the data of the standby, and restart it on", takeover.kept),
         "add the role standfast_replication, and allow it in pg_hba.conf over TLS",
@@ -345,7 +381,7 @@ def _describe_plan(
         *([f"add the virtual IP {request.read_address} to a standby"] if request.read_address else []),
         *([f"answer health checks on port {request.health_port}"] if request.health_port else []),
         *describe_action(
-            f"copy {server.directory} ({server.size >> 20} MiB, owned by {server.user}) and its settings to",
+            f"copy {server.directory} ({size}owned by {server.user}) and its settings to",
             (node for node in replicas if node not in takeover.kept),
         ),
         {
@@ -360,16 +396,21 @@ def _describe_plan(
 def _add_clone(
     document: Document, name: str, server: PostgresqlServer, nodes: Sequence[str], password: str
 ) -> Document:
-    settings = {
+    return postgresql_edits.add_database(
+        document, name, _list_parameters(server) | {"password": password}, nodes
+    )
+
+
+def _list_parameters(server: PostgresqlServer) -> dict[str, str]:
+    """Return the resource's parameters, without its name and password."""
+    return {
         "directory": server.directory,
         "config_file": server.config_file,
         "bindir": server.bindir,
         "port": str(server.port),
         "user": server.user,
-        "password": password,
         **({"wal_directory": server.wal_directory} if server.wal_directory else {}),
     }
-    return postgresql_edits.add_database(document, name, settings, nodes)
 
 
 def _apply_options(request: AdoptPostgresql, document: Document) -> Document:

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from standfast.steps.postgresql import handover as postgresql_handover
 from standfast.steps.postgresql.account import build_refusal
+from standfast.steps.postgresql.new_server import plan_server
 from standfast.steps.postgresql.patroni import Patroni
 from standfast.steps.postgresql.replication import inspect_setup
 from standfast.steps.postgresql.repmgr import require_no_repmgrd
@@ -28,7 +29,9 @@ def run_step(
 ) -> StepResult:
     """Run one step. Raises StandfastError and OSError."""
     if isinstance(step, InspectPostgresql):
-        return StepResult(postgresql=_select_server(step.directory, state_dir))
+        return StepResult(
+            postgresql=plan_server(step) if step.is_new else _select_server(step.directory, state_dir)
+        )
     if isinstance(step, CheckPostgresqlTarget):
         detached = postgresql_handover.find_detached_standby(state_dir, step.server)
         setup, is_unused = check_target(step.server, detached)

@@ -86,7 +86,7 @@ def describe_existing_data(server: PostgresqlServer, account: ServerAccount) -> 
     if not _has_user_data(data, account):
         is_complete = control.get("Database cluster state") == state
         return "" if is_complete else "another database, which was not shut down cleanly"
-    return f"another database (system identifier {identity}, not {server.identity})"
+    return f"another database (system identifier {identity}{server.identity and f', not {server.identity}'})"
 
 
 def _has_user_data(data: Path, account: ServerAccount) -> bool:

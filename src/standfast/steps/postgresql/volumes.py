@@ -16,7 +16,7 @@ def has_entries(directory: Path, account: ServerAccount) -> bool:
     """Return whether a directory has more than its disk layout needs. Raises RefusedError if the user cannot read it."""
     if not directory.exists():
         return False
-    ignored = ["lost+found"]
+    ignored = ["lost+found", "pgsql_tmp.standfast"]  # the latter holds the agent's stages
     if (wal := _find_wal_volume(directory)) and not _has_files(wal, account, ignored):
         ignored.append("pg_wal")
     return _has_files(directory, account, ignored)

@@ -89,10 +89,16 @@ class PostgresqlServer(Struct, frozen=True, kw_only=True):
     slot_changes: SlotChanges = SlotChanges()
 
 
-class InspectPostgresql(Struct, frozen=True, tag="inspect-postgresql", forbid_unknown_fields=True):
+class InspectPostgresql(
+    Struct, frozen=True, tag="inspect-postgresql", forbid_unknown_fields=True, omit_defaults=True
+):
     """Return `postgresql`: the only server, or the one with this data directory. Fails if it cannot be replicated."""
 
     directory: str = ""
+    # For a database that is to be created, the step predicts the server. Empty paths are the distribution's.
+    is_new: bool = False
+    bindir: str = ""
+    port: int = 5432
 
 
 class CheckPostgresqlTarget(Struct, frozen=True, tag="check-postgresql", forbid_unknown_fields=True):

@@ -76,12 +76,14 @@ class DataAction(StrEnum):
     CHECK_UPGRADE = "check-upgrade"
     MIGRATE_SETTINGS = "migrate-settings"  # to the directories of the new version
     CANCEL = "cancel"  # end the background work, and delete what it has prepared
+    UNDO_CREATE = "undo-create"  # likewise, even if the data with this token have been installed
     CONFIRM = "confirm"  # delete the data that were moved aside
     READ_SETTINGS = "read-settings"
     CHECK_SETTINGS = "check-settings"
     WRITE_SETTINGS = "write-settings"  # on the primary
     AWAIT_SETTINGS = "await-settings"  # on a secondary
     # These run in the background. Repeat the step until the result `is_done`.
+    CREATE = "create"  # the first data of a new database: from `recovery`, or else empty
     RECOVER = "recover"
     UPGRADE = "upgrade"
     INSTALL = "install"
@@ -123,6 +125,7 @@ class ReplaceData(
     timeline: Timeline = 0  # the new data must not use a lower one
     old_token: Token = ""  # return to the data that this replacement has moved aside
     recovery: Recovery = Recovery()
+    initdb_options: tuple[str, ...] = ()
     needed_files: tuple[str, ...] = ()  # of extensions and libraries
     term: int | None = None  # a later promotion outdates the prepared data
     jobs: Annotated[int, Meta(ge=1, le=JOBS_MAX)] = 1  # of pg_upgrade
