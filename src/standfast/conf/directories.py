@@ -1,7 +1,6 @@
 """The `directory` resources of a configuration, and the paths that must not be one."""
 
 from collections.abc import Iterator
-from pathlib import PurePosixPath
 
 from msgspec import Struct
 
@@ -113,14 +112,12 @@ def normalize_path(path: str) -> str:
 
 def describe_unsuitable_path(path: str) -> str:
     """Return why a normalized path must not be copied between nodes, with a remedy, or "" if it may be."""
-    location = PurePosixPath(path)
-    if ".." in location.parts:
+    if ".." in path.split("/"):
         return f'{path} contains ".."; name the directory itself'
-    trees = map(PurePosixPath, _SYSTEM_TREES)
-    if path in _SHARED_PATHS or any(location.is_relative_to(t) or t.is_relative_to(location) for t in trees):
+    if path in _SHARED_PATHS or any(_overlaps(path, tree) for tree in _SYSTEM_TREES):
         return f"{path} is a system directory; name the application's own, such as /var/lib/shop"
     for tree, program in _DATABASE_TREES.items():
-        if location.is_relative_to(tree):
+        if _is_within(path, tree):
             return describe_database(path, program)
     return ""
 
@@ -132,18 +129,18 @@ def describe_database(path: str, program: str) -> str:
 
 def check_directories(config: Cluster) -> Iterator[Finding]:
     """Yield an error for each directory that is in a clone, or overlaps another."""
-    earlier: list[PurePosixPath] = []
+    earlier: list[str] = []
     for service, element, path in _iter_elements(config):
-        spot, location = SourcePosition(element.line), PurePosixPath(path)
+        spot = SourcePosition(element.line)
         if service.clone is not None:
             text = f"{service.name} is a clone, so its directory {path} has no single source"
             yield error(spot, "I480", f"{text}; move it to an ordinary service")
         for other in earlier:
-            if location.is_relative_to(other) or other.is_relative_to(location):
+            if _overlaps(path, other):
                 yield error(
                     spot, "I481", f"directory {path} overlaps directory {other}; remove the inner one"
                 )
-        earlier.append(location)
+        earlier.append(path)
 
 
 def _iter_elements(config: Cluster) -> Iterator[tuple[Service, ResourceElement, str]]:
@@ -151,3 +148,11 @@ def _iter_elements(config: Cluster) -> Iterator[tuple[Service, ResourceElement, 
         for element in walk_with_references(service.element, config.rm):
             if element.type.lower() == DIRECTORY and (path := element.get("path") or "").strip()[:1] == "/":
                 yield service, element, normalize_path(path)
+
+
+def _is_within(path: str, tree: str) -> bool:
+    return f"{path}/".startswith(f"{tree.rstrip('/')}/")
+
+
+def _overlaps(path: str, other: str) -> bool:
+    return _is_within(path, other) or _is_within(other, path)

@@ -155,7 +155,7 @@ def update_directories(state: ClusterState) -> ClusterState:
     """Bring the records up to date with the configuration, the store and the reports. Runs after each log entry."""
     if state.protocol < DIRECTORIES_SINCE or not (state.directories or get_directories(state.config)):
         return state
-    configured, found = get_directories(state.config), {}
+    configured, found = get_directories(state.config), dict[str, DirectoryState]()
     for path in sorted(state.directories.keys() - configured.keys()):
         state = write_record(state, StoredRecord(DIRECTORY, path))  # its followers would go stale
     for path, directory in configured.items():

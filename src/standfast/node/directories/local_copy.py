@@ -7,6 +7,7 @@ import sqlite3
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from stat import S_ISDIR
 
@@ -63,7 +64,7 @@ def start_thread[Result](call: Callable[[], Result], on_end: Callable[[], None])
         try:
             result = call()
         except Exception as error:  # noqa: BLE001 - it is raised again in the event loop
-            loop.call_soon_threadsafe(finish, lambda failure=error: future.set_exception(failure))
+            loop.call_soon_threadsafe(finish, partial(future.set_exception, error))
         else:
             loop.call_soon_threadsafe(finish, lambda: future.set_result(result))
 

@@ -172,7 +172,7 @@ class Receiver:
         copy.sort_replaced_files(self._history)
         is_equal = announced.is_full and commit.is_successful
         copy.tracker.needs_scan |= is_equal
-        others, recent = set(), select_recent_history(self._history, self._hello.run)
+        others, recent = set[bytes](), select_recent_history(self._history, self._hello.run)
         for path in (copy.tracker.take_changes(flush=True)[0] | listed) - {b""}:
             status = read_status(path)
             is_written = status is not None and status.st_ctime_ns >= begun_ns

@@ -83,8 +83,8 @@ async def _relay(channel: Channel, spawn: Spawner, command: Sequence[str], names
         process = await spawn(
             lambda: subprocess.Popen(
                 command,
-                stdin=theirs,
-                stdout=theirs,
+                stdin=theirs.fileno(),
+                stdout=theirs.fileno(),
                 stderr=errors,
                 pass_fds=() if names is None else (names,),
                 process_group=0,
