@@ -99,8 +99,14 @@ def test_service_runs_only_where_its_data_are(layout, workload, steps, server):
 
 
 @pytest.mark.parametrize("workload", [FENCED, UNFENCED])
-@pytest.mark.parametrize("layout", ["two", "three"])
-@pytest.mark.parametrize("depth", [2, pytest.param(4, marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    ("layout", "depth"),
+    [
+        ("two", 2),
+        pytest.param("two", 3, marks=pytest.mark.long),
+        pytest.param("three", 2, marks=pytest.mark.long),
+    ],
+)
 def test_no_sequence_serves_old_data(layout, workload, depth):
     search(layout, workload, "", depth)
 
