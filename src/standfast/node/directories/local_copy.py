@@ -64,9 +64,11 @@ def start_thread[Result](call: Callable[[], Result], on_end: Callable[[], None])
         try:
             result = call()
         except Exception as error:  # noqa: BLE001 - it is raised again in the event loop
-            loop.call_soon_threadsafe(finish, partial(future.set_exception, error))
+            settle = partial(future.set_exception, error)
         else:
-            loop.call_soon_threadsafe(finish, lambda: future.set_result(result))
+            settle = partial(future.set_result, result)
+        with suppress(RuntimeError):  # the event loop has been closed
+            loop.call_soon_threadsafe(finish, settle)
 
     threading.Thread(target=run, daemon=True).start()
     return future
