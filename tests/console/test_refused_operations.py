@@ -136,3 +136,26 @@ def test_edit_that_would_take_a_running_service_down_needs_a_confirmation(tmp_pa
             assert node.status().config_version == config["version"]
             submit(admin, review, "apply", force="yes")
             eventually(lambda: node.status().config_version == config["version"] + 1)
+
+
+@pytest.mark.lab
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_review_refuses_a_fence_device_that_could_not_fence(tmp_path):
+    with rig() as cluster:
+        cluster.start(cluster.conf(cluster.service("web"), join_s=120))
+        node = cluster.nodes[0]
+        with agent(node) as port, running_console(tmp_path / "data") as lines:
+            admin = signed_in(tmp_path / "data", lines)
+            admin.call("/api/clusters", address=f"127.0.0.1:{port}", code=new_code(node))
+            eventually(lambda: admin.get("/api/clusters/rig").json["services"])
+
+            def review_edit(old, new):
+                edit_text(admin, admin.get(f"{CONFIGURATION}/text").text, old, new)
+                return admin.get(f"{CONFIGURATION}/plan").text
+
+            review = review_edit(str(cluster.power.path), f"{cluster.power.path}.wrong")
+            assert ("could not fence" in review, 'name="force"' in review) == (True, True)
+            assert "Nothing was activated" in submit(admin, review, "apply").text
+            assert node.status().config_version == 1
+            assert "is negative" in review_edit('power_timeout="5"', 'delay="-5"')
