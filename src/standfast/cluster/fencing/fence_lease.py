@@ -73,10 +73,12 @@ from standfast.conf.fencing.self_fencing import (
     is_fenced_by_watchdog,
     is_self_fencing,
 )
+from standfast.fencing.device_trust import is_power_device
 from standfast.fencing.keepalive_rule import Enforce, Lease, WatcherState
 from standfast.fencing.watchdog_wait import is_being_fenced
 from standfast.ids import NodeId
 from standfast.membership.quorum import is_durable_majority
+from standfast.wire.protocol_versions import METHOD_DRILLS_SINCE
 
 RETRY_MS_MIN, RETRY_MS_MAX = 1_000, 4_000
 _REQUESTS_MAX = 64  # requests that are remembered
@@ -139,11 +141,7 @@ class LeaseNegotiator:
             return None
         if isinstance(entry, LeaseRequested):
             member = state.member(sender)
-            if (
-                member is None
-                or member.incarnation != entry.incarnation
-                or is_being_fenced(state.fence, sender)
-            ):
+            if member is None or member.incarnation != entry.incarnation or is_lease_withheld(state, sender):
                 return None
             if sender != node.session.me.nodeid:  # its own request counts as this node's grant
                 return LeaseGranted(incarnation=entry.incarnation, sent_ms=entry.sent_ms)
@@ -267,6 +265,18 @@ def can_avoid_reset(node: Participant, *, is_busy: bool) -> bool:
     if any(record.frozen for record in session.state.services):
         return False
     return not is_being_fenced(session.state.fence, session.me.nodeid)  # a drill must end with a reset
+
+
+def is_lease_withheld(state: ClusterState, nodeid: NodeId) -> bool:
+    """Return True if a node gets no lease because it is being fenced.
+
+    It keeps its lease in the drill of a power method, or its watchdog would prove a device that switches nothing.
+    """
+    node = state.node(nodeid)
+    methods = () if node is None or state.protocol < METHOD_DRILLS_SINCE else node.methods
+    powered = {number for number, method in enumerate(methods) if all(map(is_power_device, method.steps))}
+    cuts = tuple(cut for cut in state.fence.cuts if not (cut.drill and cut.method in powered))
+    return is_being_fenced(replace(state.fence, cuts=cuts), nodeid)
 
 
 def must_stay_armed(node: Participant, *, is_leaving: bool) -> bool:

@@ -9,6 +9,7 @@ from standfast.cluster.fencing.distrusted_devices import (
     distrust_after_requester_loss,
     list_distrusted_devices,
 )
+from standfast.cluster.fencing.fence_lease import is_lease_withheld
 from standfast.cluster.fencing.method_drills import (
     find_slowest_cut_ms,
     find_undrilled_power_method,
@@ -211,3 +212,12 @@ def test_device_that_fails_with_its_node_needs_an_independent_method(daemon, met
         3
     )
     assert find_shared_failure(node) is kind
+
+
+@pytest.mark.parametrize(
+    ("is_drill", "number", "expected"), [(True, 0, False), (True, 1, True), (False, 0, True)]
+)
+def test_node_keeps_its_lease_only_in_the_drill_of_a_power_method(daemon, is_drill, number, expected):
+    state = configure(daemon.session.state, BMC, build_method("lease", "watchdog", lease="1"))
+    cut = Cut(nodeid=3, incarnation=None, by=1, because=NO_REASON, drill=is_drill, method=number)
+    assert is_lease_withheld(replace(state, fence=replace(state.fence, cuts=(cut,))), 3) is expected
