@@ -2,6 +2,7 @@
 
 import pytest
 from tests.corosync.by_hand import rig_by_hand
+from tests.corosync.site_rig import site_rig
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
@@ -26,3 +27,20 @@ def test_survivor_manages_its_services_and_repeats_the_promise_after_a_daemon_re
         survivor.start_daemon()
         eventually(is_managed)
         assert "override" in [problem.kind for problem in survivor.view().problems]
+
+
+@pytest.mark.long
+def test_first_node_that_returns_interrupts_no_service() -> None:
+    with site_rig(3, fencing=()) as rig:
+        owner = rig.owner()
+        absent = rig.others(owner)
+        for name in absent:
+            rig.lab.kill(name)
+        eventually(lambda: rig.list_stops()[-1:] == [f"stopped {owner}"])
+        rig.shell(owner, "standfast cluster quorum expect 1 --yes")
+        assert rig.owner(on=owner) == owner
+        server, stops = rig.web_server(owner), rig.list_stops()
+
+        rig.lab.power_on(absent[0])
+        eventually(lambda: rig.takes_part(absent[0]), within_s=150)
+        assert (rig.web_server(owner), rig.list_stops()) == (server, stops)
