@@ -146,7 +146,7 @@ def _measure_peers(source: Node, target: Node, samples: int, stack: ExitStack) -
     stack.callback(server.terminate)
     url = f"rsync://{ADDRESSES['b']}/peer/"
     _await(lambda: run_program((*source.within, "rsync", url), timeout_s=WAIT_S).returncode == 0)
-    took_s = _time(lambda: (_run(*source.within, "rsync", "-aHAXS", f"{source.top}/", url), os.sync()))
+    took_s = _time(lambda: _run(*source.within, "rsync", "-aHAXS", f"{source.top}/", url)) + _time(os.sync)
     print(f"first copy, rsync and sync: {took_s:.1f} s")
     for delay_s in (15, 0) if shutil.which("lsyncd") else ():
         words = (
