@@ -15,6 +15,12 @@ fi
 rm -f /etc/cluster/authkey /etc/cluster/authkey.old /etc/cluster/cluster.conf.old
 rm -f /var/log/cluster/standfastd.log* /var/log/cluster/rollout.log* /var/log/cluster/qdiskd.log* \
   /var/log/cluster/corosync.out* /var/log/cluster/corosync.log*
+for files in /var/lib/standfast/directories/*/set-aside/*; do # they may exist nowhere else
+  [ -d "$files" ] || continue
+  install -d -m 0700 /var/backups/standfast/set-aside
+  mv --backup=numbered -t /var/backups/standfast/set-aside "$files"
+  echo "standfast: files that were set aside are now in /var/backups/standfast/set-aside/${files##*/}." >&2
+done
 rm -rf --one-file-system /var/lib/standfast /var/lib/private/standfast /run/standfast /var/log/cluster/resources || true
 rmdir /etc/cluster /var/log/cluster 2>/dev/null || true
 if [ -d /etc/cluster ]; then

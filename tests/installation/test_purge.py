@@ -12,6 +12,7 @@ from standfast.conf.edit.node_edits import render_initial_conf
 from standfast.node.files.node_paths import build_node_paths
 from standfast.steps.alert_step import install_alerts
 from standfast.steps.node_files import install_files, remove_files
+from standfast.wire.directories import locate_copy_state
 from standfast.wire.steps.node_steps import ALERTS_FILE, InstallAlerts, InstallFiles, NodeFiles, SiteFile
 
 CLUSTER = NodeFiles(conf=render_initial_conf("shop", ["a", "b"]), key=bytes(range(256)))
@@ -19,7 +20,7 @@ CLUSTER = NodeFiles(conf=render_initial_conf("shop", ["a", "b"]), key=bytes(rang
 
 def purge(root: Path) -> str:
     """Run the script with every absolute path moved below `root`, and return its messages."""
-    script = re.sub(r"(?<![\w.])/(?!dev/null)(?=\w)", f"{root}/", (FILES / "purged.sh").read_text())
+    script = re.sub(r"(?<![\w.*])/(?!dev/null)(?=\w)", f"{root}/", (FILES / "purged.sh").read_text())
     return subprocess.run(("sh", "-ec", script), check=True, capture_output=True, text=True).stderr
 
 
@@ -61,3 +62,10 @@ def test_purge_keeps_and_names_the_files_of_an_administrator(tmp_path: Path) -> 
         "var/log/cluster/own.log",
     ]
     assert install_files(paths, InstallFiles(CLUSTER))
+
+
+def test_purge_keeps_files_that_were_set_aside(tmp_path: Path) -> None:
+    state = Path(locate_copy_state(str(tmp_path), "/var/lib/shop"))
+    write_files(state, "versions.db", "set-aside/a-20270110-031502/uploads/order.pdf")
+    assert "set-aside/a-20270110-031502." in purge(tmp_path)
+    assert list_files(tmp_path) == ["var/backups/standfast/set-aside/a-20270110-031502/uploads/order.pdf"]
