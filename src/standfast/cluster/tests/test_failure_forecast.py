@@ -181,4 +181,5 @@ def test_frozen_service_stays_down_because_it_is_frozen():
 def test_failover_of_two_nodes_names_the_head_start() -> None:
     state = with_device(known_after("nodes 1 2", "two_node", "service web", "begin"), "fence_apc")
     (failure,) = forecast_node_failure(state, ONE, missed_ms=0).failures
-    assert "its fencing takes 10 s longer unless a device reports it as off" in failure.text
+    assert state.config.token_ms == 10_000  # which the head start must exceed
+    assert "its fencing takes 12 s longer unless a device reports it as off" in failure.text
