@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from msgspec import Struct
 
 from standfast.conf.checks.findings import Finding, SourcePosition, error
-from standfast.conf.checks.quorum_services import walk_with_references
+from standfast.conf.checks.quorum_services import index_definitions, walk_with_references
 from standfast.conf.model import Cluster, ResourceElement, Service
 from standfast.conf.syntax.values import read_integer
 from standfast.ids import ServiceName
@@ -144,8 +144,9 @@ def check_directories(config: Cluster) -> Iterator[Finding]:
 
 
 def _iter_elements(config: Cluster) -> Iterator[tuple[Service, ResourceElement, str]]:
+    definitions = index_definitions(config.rm)
     for service in config.rm.services:
-        for element in walk_with_references(service.element, config.rm):
+        for element in walk_with_references(service.element, config.rm, definitions):
             if element.type.lower() == DIRECTORY and (path := element.get("path") or "").strip()[:1] == "/":
                 yield service, element, normalize_path(path)
 

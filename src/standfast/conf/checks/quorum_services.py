@@ -1,6 +1,6 @@
 """Checks that a service with requires="quorum" has nothing that is damaged when it runs on two nodes."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from standfast.conf.agent_traits import Trait, has_trait
 from standfast.conf.checks.findings import Finding, SourcePosition, error
@@ -113,19 +113,33 @@ def _find_database_obstacle(service: Service, config: Cluster) -> tuple[str, str
     return None
 
 
-def walk_with_references(root: ResourceElement, rm: ResourceManager) -> Iterator[ResourceElement]:
-    """Yield the elements of a tree, and those of every definition that one of its references may name."""
+def index_definitions(rm: ResourceManager) -> dict[tuple[str, str], list[ResourceElement]]:
+    """Return the elements that a reference may name, by their type and the value of any attribute."""
+    found: dict[tuple[str, str], list[ResourceElement]] = {}
+    for element in (*rm.resources, *(service.element for service in rm.services)):
+        for value in dict(element.attributes).values():
+            found.setdefault((element.type.lower(), value), []).append(element)
+    return found
+
+
+def walk_with_references(
+    root: ResourceElement,
+    rm: ResourceManager,
+    definitions: Mapping[tuple[str, str], Sequence[ResourceElement]] | None = None,
+) -> Iterator[ResourceElement]:
+    """Yield the elements of a tree, and those of every definition that one of its references may name.
+
+    A caller that walks many trees passes the result of `index_definitions`.
+    """
     pending, seen = [root], {root}
     while pending:
         for element in walk_resources((pending.pop(),)):
             yield element
             if (reference := element.get("ref")) is None:
                 continue
-            for resource_element in (*rm.resources, *(service.element for service in rm.services)):
-                is_named = (
-                    resource_element.type.lower() == element.type.lower()
-                    and reference in dict(resource_element.attributes).values()
-                )
-                if is_named and resource_element not in seen:
-                    seen.add(resource_element)
-                    pending.append(resource_element)
+            if definitions is None:
+                definitions = index_definitions(rm)
+            for definition in definitions.get((element.type.lower(), reference), ()):
+                if definition not in seen:
+                    seen.add(definition)
+                    pending.append(definition)
