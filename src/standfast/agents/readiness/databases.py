@@ -25,7 +25,7 @@ from standfast.agents.readiness.programs import (
 )
 from standfast.agents.readiness.servers import require_server_program
 from standfast.agents.servers.mysql import query_default_data_directory
-from standfast.wire.postgresql_formats import describe_unsupported_version
+from standfast.wire.postgresql_formats import VERSION_REMEDY, VERSIONS
 
 _MARIADB, _REDIS = "/usr/sbin/mariadbd", "/usr/bin/redis-server"
 _POSTGRES_PROGRAMS = ("usr/lib/postgresql/{}/bin/postgres", "usr/pgsql-{}/bin/postgres")
@@ -210,8 +210,8 @@ def check_postgresql_replica(check: Inspection) -> None:
         program = _require_postgres(check, check.get("directory"), "")
     output = run_query((program, "--version"), account).stdout if account and program else ""
     found = re.search(r"\(PostgreSQL\) ([0-9]+)", output)
-    if found and (problem := describe_unsupported_version(found[1])):
-        check.report_fault(*problem.split("; "))
+    if found and int(found[1]) not in VERSIONS:
+        check.report_fault(f"PostgreSQL {found[1]} is not supported", VERSION_REMEDY)
 
 
 def _require_postgres(check: Inspection, data: str, config: str) -> str:

@@ -97,6 +97,5 @@ def _describe_copies(state: ClusterState, directory: Directory, base: ResourceSt
             remedy=f"start the missing nodes, or accept older data with: standfast directory promote {name} NODE --force",
         )
     if problems and state.maintenance is None:
-        problem, _, remedy = problems[0].partition("; ")
-        return replace(base, problem=problem, remedy=remedy)
+        return replace(base, problem=problems[0])
     return base
