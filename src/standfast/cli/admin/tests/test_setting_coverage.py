@@ -142,6 +142,9 @@ EXCUSES = {
     'it selects the element "quorumd net"': ("quorumd@model",),
     "it is the earlier name of linknumber": ("totem/interface@ringnumber",),
     "only RHCS displays it": ("@alias",),
+    "it is a note of the console, without effect on the cluster": (
+        "failoverdomains/failoverdomain@replaces",
+    ),
     "corosync 3 does not use it": (
         *(f"totem@{name}" for name in TOTEM_GONE),
         *(f"totem/interface@{name}" for name in INTERFACE_GENERATED),
