@@ -122,7 +122,8 @@ def _describe_runs(job: Job, state: JobState, env: Mapping[str, str]) -> str:
         parts.append(f"{result} {format_time(state.run_s)} on {state.node}")
     if next_s := cron_job.find_next_time_s(job, max(state.last_s, int(time.time()))):
         parts.append(f"runs next {format_time(next_s)}")
-    return f"job {contract.parameter(env, 'name')} {' and '.join(parts) or 'is never due'}"
+    name = contract.get_instance_name(env).removeprefix("cron:")
+    return f"job {name} {' and '.join(parts) or 'is never due'}"
 
 
 def _validate(env: Mapping[str, str], _out: TextIO) -> None:

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from standfast.decoding import UnreadableError, collapse_to_line, from_json
 from standfast.linux.file_replacement import replace_file, sync_directory, write_file
+from standfast.linux.files import read_file
 from standfast.linux.uncached_read import read_uncached
 from standfast.node.directories import confinement
 from standfast.node.directories.confinement import CopyError
@@ -134,7 +135,7 @@ class LocalCopy:
         real = confinement.resolve_path(self.blank.path)
         point = confinement.find_mount_point(real)
         with suppress(FileNotFoundError):
-            earlier = (self.state_directory / "mount").read_text()
+            earlier = read_file(self.state_directory / "mount").decode()
             if len(earlier) > len(point) and real.is_relative_to(earlier):
                 raise CopyError(f"{earlier} is not mounted; mount it, or remove {self.state_directory}/mount")
         if real.exists() and not real.is_dir():

@@ -17,6 +17,7 @@ from stat import S_ISDIR, S_ISREG
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.linux.files import read_file
 from standfast.node.directories import sqlite_files
 from standfast.node.directories.channel import Channel, Commit, Hello, Pass, Reply
 from standfast.node.directories.confinement import CopyError, flush_file_system
@@ -318,7 +319,7 @@ class Sender:
             copy.sort_replaced_files(identity.history)
         if copy.has_lost_files:
             identity = replace(identity, history={})
-        boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+        boot = read_file(Path("/proc/sys/kernel/random/boot_id")).decode().strip()
         identity = replace(begin_run(identity, self._run, boot), newest=(self.term, sys.maxsize))
         copy.store_identity(identity)
         self._history, copy.tracker.needs_scan = identity.history, True
