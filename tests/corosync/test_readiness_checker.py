@@ -53,7 +53,9 @@ printf '#!/bin/sh\necho "<config><resource name=\\"r0\\"/></config>"\n' >/usr/lo
 printf '#!/bin/sh\necho "status: NOERROR flags: qr aa"\n' >/usr/local/bin/dig
 chmod +x /usr/local/sbin/drbdadm /usr/local/bin/dig
 for name in web.key aws.env hetzner.env; do install -D -m 600 /dev/null /etc/cluster/$name; done
-for name in php-fpm php8.2-fpm shop; do printf '[Service]\nExecStart=/bin/sleep 1d\n' >/etc/systemd/system/$name.service; done
+for name in php-fpm php8.2-fpm shop; do
+    printf '[Service]\nExecStart=/bin/sleep 1d\n' >/etc/systemd/system/$name.service
+done
 mkfs.ext4 -q -L orders /dev/disk0; mkfs.ext4 -q -L files /dev/disk1; mkfs.ext4 -q -L data /dev/disk5
 n=8; for label in nginx apache mariadb redis; do mkfs.ext4 -q -L $label /dev/disk$n; n=$((n + 1)); done
 vgcreate -q data /dev/disk2; vgcreate -q san /dev/disk6
