@@ -18,13 +18,20 @@ from standfast.node.directories import set_aside, sqlite_files
 from standfast.node.directories.channel import Channel, Commit, Hello, Pass, Reply, Transfer
 from standfast.node.directories.confinement import CopyError, flush_file_system
 from standfast.node.directories.local_copy import FAILURES, LocalCopy, describe_failure, start_thread
-from standfast.node.directories.rsync import receive_files, require_rsync
+from standfast.node.directories.rsync import (
+    format_logged_time,
+    list_log_options,
+    read_logged_times,
+    receive_files,
+    require_rsync,
+)
 from standfast.node.directories.set_aside import REPLACED, WORK
 from standfast.node.directories.tracker import OWN_PREFIX, read_status
 from standfast.node.directories.versions import Identity, Note, get_version, select_recent_history
 from standfast.wire.directories import IDENTITY_FILE, LINE_BYTES_MAX
 
-_OPTIONS = ("--backup", f"--backup-dir={REPLACED}", f"--temp-dir={WORK}")
+_LOG = WORK / "log"
+_OPTIONS = ("--backup", f"--backup-dir={REPLACED}", f"--temp-dir={WORK}", *list_log_options(_LOG))
 
 
 class Receiver:
@@ -169,27 +176,48 @@ class Receiver:
         for parent in {Path(os.fsdecode(path)).parent for path in (*listed, *announced.deletions)}:
             if (status := read_status(os.fsencode(parent))) and S_ISDIR(status.st_mode):
                 sync_directory(parent)
+        sent = read_logged_times(_LOG)
         copy.sort_replaced_files(self._history)
         is_equal = announced.is_full and commit.is_successful
         copy.tracker.needs_scan |= is_equal
         others, recent = set[bytes](), select_recent_history(self._history, self._hello.run)
-        for path in (copy.tracker.take_changes(flush=True)[0] | listed) - {b""}:
+        lacks_files = False
+        for path in (copy.tracker.take_changes(flush=True)[0] | listed | sent.keys()) - {b"", b"."}:
             status = read_status(path)
-            is_written = status is not None and status.st_ctime_ns >= begun_ns
-            if status is None and (is_equal or (commit.is_successful and path in deleted)):
+            if status is None and commit.is_successful and (is_equal or path in deleted or path in sent):
                 copy.table.forget(path)
-            elif status is not None and (is_equal or (is_written and (announced.is_full or path in listed))):
+                lacks_files |= path in sent and path not in deleted
+            elif (
+                status is not None
+                and (is_equal or status.st_ctime_ns >= begun_ns)
+                and self._is_senders_version(path, status, sent, begun_ns)
+            ):
                 note = Note(get_version(status), self._hello.run, commit.latest)
                 copy.table.put_note(path, status.st_ino, note, recent)
             else:
                 others.add(path)
         if is_equal:
             self._has_followed, copy.is_damaged, copy.has_lost_files = True, False, False
+        if lacks_files:
+            copy.is_damaged = copy.has_lost_files = True
         if self._has_followed:
             copy.check_standby_files(others)
         copy.table.commit()
         if commit.is_successful and self._has_followed and not copy.is_damaged:
             copy.store_identity(self._advance_identity(announced))
+
+    def _is_senders_version(
+        self, path: bytes, status: os.stat_result, sent: dict[bytes, bytes], begun_ns: int
+    ) -> bool:
+        """Return False for a file that a program on this node has written, before or during the pass.
+
+        The log has whole seconds. A write in the sender's second shows in inotify's events, or in a directory without a
+        watch by its times: a write sets both at once, whereas rsync sets the modification time to the sender's.
+        """
+        if S_ISDIR(status.st_mode):
+            return path in sent
+        is_edited = path in self._copy.tracker.edited or status.st_mtime_ns == status.st_ctime_ns > begun_ns
+        return not is_edited and sent.get(path) == format_logged_time(status)
 
     def _advance_identity(self, announced: Pass) -> Identity:
         hello = self._hello

@@ -11,10 +11,13 @@ import shutil
 import signal
 import socket
 import subprocess
+import time
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import ExitStack, suppress
+from pathlib import Path
 
 from standfast.decoding import collapse_to_line
+from standfast.linux.files import read_file
 from standfast.linux.kernel_calls import create_memfd, open_pidfd
 from standfast.node.directories.channel import BUFFER_BYTES, Channel, Data, End, Transfer
 from standfast.node.directories.confinement import CopyError
@@ -23,12 +26,15 @@ Spawner = Callable[[Callable[[], subprocess.Popen[bytes]]], Awaitable[subprocess
 """Calls a function in the thread whose working directory and mounts the program is to have."""
 
 ATTRIBUTES = ("-lptgoHAXS", "--modify-window=-1")  # devices, sockets and pipes are left out
+_LOG_BYTES_MAX = 4 * 1024**3  # about 100 bytes for each file
 _VANISHED = 24  # rsync's exit status if files were deleted while it ran
 _REMOTE_SHELL = """sh -c 'exec 4<&0; { echo "$*"; exec cat <&4; } >&3 & exec cat <&3' sh"""
 _SERVER_OPTION = re.compile(
     r"-[lptgoHAXSrRdIc]+e\.[A-Za-z]*|-@-1|--modify-window=-1|--timeout=[0-9]+"
     r"|--(server|delete|force|no-implied-dirs|no-r|no-relative|ignore-missing-args)"
 )
+# The log has names unescaped, but no name contains "//". That of a directory ends in "/".
+_LOGGED_FILE = re.compile(rb"//([-0-9/: ]+)_(.*?)/?//\n", re.DOTALL)
 
 
 def require_rsync() -> None:
@@ -40,6 +46,24 @@ def require_rsync() -> None:
 def format_exclusion(path: bytes) -> bytes:
     """Return the pattern that matches exactly one path. A backslash is special only beside a wildcard."""
     return b"/" + (re.sub(rb"([*?[\\])", rb"\\\1", path) if re.search(rb"[*?[]", path) else path)
+
+
+def list_log_options(log: Path) -> tuple[str, ...]:
+    """Return the options with which the server logs each file that it has received, or has found up to date."""
+    return f"--log-file={log}", "--log-file-format=%i//%M_%n//", "--log-format=%i%I"
+
+
+def read_logged_times(log: Path) -> dict[bytes, bytes]:
+    """Return the sender's modification time of each file in the server's log. Raises OSError."""
+    try:
+        return {match[2]: match[1] for match in _LOGGED_FILE.finditer(read_file(log, _LOG_BYTES_MAX))}
+    except FileNotFoundError:
+        return {}
+
+
+def format_logged_time(status: os.stat_result) -> bytes:
+    """Return the modification time of a file as the log would have it."""
+    return b"%4d/%02d/%02d-%02d:%02d:%02d" % time.gmtime(status.st_mtime_ns // 10**9)[:6]
 
 
 async def send_files(
@@ -73,7 +97,8 @@ async def receive_files(
     """Run the server, and return the error of either side, or ""."""
     if unknown := [option for option in transfer.options if not _SERVER_OPTION.fullmatch(option)]:
         raise CopyError(f"the other node's rsync uses the unknown option {unknown[0]}")
-    return await _relay(channel, spawn, ("rsync", "--server", *transfer.options, *options, ".", target), None)
+    command = ("env", "TZ=UTC0", "rsync", "--server", *transfer.options, *options, ".", target)
+    return await _relay(channel, spawn, command, None)
 
 
 async def _relay(channel: Channel, spawn: Spawner, command: Sequence[str], names: int | None) -> str:

@@ -45,6 +45,9 @@ class Tracker:
     def __init__(self, table: VersionTable) -> None:
         self.needs_scan = True
         self.lacks_watches = False  # so only a scan finds all changes
+        self.edited: set[bytes] = (
+            set()
+        )  # files of the last changes that were written or renamed within the tree
         self._table = table
         self._inotify = INotify(nonblocking=True)
         self._directories: dict[int, bytes] = {}  # by watch
@@ -84,9 +87,16 @@ class Tracker:
         """
         needs_scan, self.needs_scan = self.needs_scan, True
         paths, trees, now_ms = set[bytes](), set[bytes](), read_clock_ms()
+        self.edited, renames = set(), set[int]()
         for event in self._inotify.read(timeout=0):
             parent, name = self._directories.get(event.wd), os.fsencode(event.name)
             path = parent + b"/" + name if parent else name
+            if event.mask & flags.MOVED_FROM:
+                renames.add(event.cookie)
+            elif event.mask & flags.MODIFY or event.cookie in renames:
+                self.edited.add(path)
+            elif event.mask & flags.MOVED_TO:  # from elsewhere, as rsync's files are
+                self.edited.discard(path)
             if event.mask & flags.Q_OVERFLOW:
                 needs_scan = True
             elif event.mask & flags.IGNORED:

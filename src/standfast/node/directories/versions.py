@@ -5,7 +5,8 @@ Each period in which one copier sends is a *run*, with a random name. The sender
 
 Each node *notes* the version (size and time) of every file that it sends or receives, with a run and a number. The
 sender uses the batch in which it has found the version. The receiver uses the first batch that the sender had not
-finished when the pass ended, because rsync may read a file that has changed since the batch.
+finished when the pass ended, because rsync may read a file that has changed since the batch. It notes only what rsync
+has logged, because a program on the standby can write to the copy during a pass.
 
 Invariant: a pass destroys a version only if the present owner has had it, so that its application has replaced or
 deleted it, or if the replacement has the same contents.

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.node.directories.channel import Channel, Hello, connect, create_tls_context
+from standfast.node.directories.channel import Channel, Commit, Hello, connect, create_tls_context
 from standfast.node.directories.confinement import CopyError
 from standfast.node.directories.directory_worker import DirectoryWorker
 from standfast.node.directories.local_copy import FAILURES
@@ -33,6 +33,20 @@ pytestmark = pytest.mark.skipif(
 WAIT_S = 90
 
 
+class ObservedChannel(Channel):
+    """Runs a node's `before_commit` actions when rsync has ended, and the pass has not."""
+
+    def __init__(self, reader, writer, node):
+        super().__init__(reader, writer)
+        self.node = node
+
+    async def receive(self):
+        message = await super().receive()
+        while isinstance(message, Commit) and self.node.before_commit:
+            self.node.before_commit.pop()()
+        return message
+
+
 class Node:
     def __init__(self, site, name):
         self.site, self.name = site, name
@@ -40,6 +54,7 @@ class Node:
         self.top.mkdir(parents=True)
         Path(locate_copier_socket(self.prefix)).parent.mkdir(parents=True)
         self.worker = self.task = None
+        self.before_commit = []
         self.order = DirectoryOrder(path=str(self.top))
 
     def boot(self):
@@ -149,7 +164,7 @@ async def open_site(root):
 
             async def serve(reader, writer, node=node):
                 with closing(writer), suppress(*FAILURES):
-                    channel = Channel(reader, writer)
+                    channel = ObservedChannel(reader, writer, node)
                     message = await channel.receive()
                     if node.worker:
                         accept = (
@@ -280,6 +295,62 @@ async def test_standby_is_repaired_and_its_own_files_are_set_aside(site, a, b):
     await site.settle(a, b)
     assert b.read_files() == a.read_files()
     assert b.read_set_aside() == {"earlier": b"was here before", "two": b"edited on b"}
+
+
+def change_standby(top):
+    (top / "edited").write_text("from b")
+    (top / "tree/edited").write_text("from b")
+    (top / "editor.tmp").write_text("from b")
+    (top / "editor.tmp").rename(top / "renamed")
+    (top / "added").write_text("from b")
+    (top / "deleted").unlink()
+
+
+async def check_changes_during_a_pass(site, a, b):
+    await site.settle(a, b)
+    assert not b.before_commit
+    await site.settle(a, b)
+    repaired = b.read_files() == a.read_files()
+    for name in ("edited", "tree/edited", "renamed", "added"):
+        (a.top / name).write_text("later")
+    await site.settle(a, b)
+    assert b.read_set_aside() == dict.fromkeys(("edited", "tree/edited", "renamed", "added"), b"from b")
+    assert repaired
+
+
+def write_originals(top):
+    (top / "tree").mkdir()
+    for name in ("edited", "tree/edited", "renamed", "deleted"):
+        (top / name).write_text("from a")
+
+
+@on_site
+async def test_files_changed_on_a_standby_during_a_full_pass_are_set_aside(site, a, b):
+    write_originals(a.top)
+    os.utime(a.top / "renamed", (0, 0))
+    b.before_commit.append(lambda: change_standby(b.top))
+    await site.serve(a, b)
+    await check_changes_during_a_pass(site, a, b)
+
+
+@on_site
+async def test_files_changed_on_a_standby_during_their_own_pass_are_set_aside(site, a, b):
+    await site.serve(a, b)
+    await site.settle(a, b)
+    write_originals(a.top)
+    b.before_commit.append(lambda: change_standby(b.top))
+    await check_changes_during_a_pass(site, a, b)
+
+
+@on_site
+async def test_file_that_grows_during_its_passes_is_not_set_aside(site, a, b):
+    await site.serve(a, b)
+    for _ in range(400):
+        with (a.top / "log").open("a") as log:
+            log.write("line\n")
+        await asyncio.sleep(0.005)
+    await site.settle(a, b)
+    assert (b.read_files(), b.read_set_aside()) == (a.read_files(), {})
 
 
 @on_site
