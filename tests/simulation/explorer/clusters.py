@@ -24,6 +24,9 @@ DETACH_WORKLOAD = "quorum-replicated-no-device"
 DB, VIP, WEB = SERVICES = ("service:db", "service:vip", "service:web")
 PRIMARY = "primary:db"
 DIRECTORY = "/srv/web"  # of web, in the workloads of test_directories.py
+JOB_WORKLOAD = "job"
+"""Like `follower`, and web has a job; see test_jobs.py."""
+JOB_NAME = "night"
 MOVABLE_ADDRESS = "192.0.2.4"
 
 
@@ -55,6 +58,7 @@ def build_config(
     web = 'requires="quorum"' if workload in (*QUORUM_WORKLOADS, DETACH_WORKLOAD) and not is_toggled else ""
     files = f'<directory path="{DIRECTORY}"/>' if "directory" in workload else ""
     web = 'requires="quorum"' if files and workload.startswith("quorum") else web
+    job = f'<cron name="{JOB_NAME}" schedule="0 0 * * *" command="/bin/true"/>' * (workload == JOB_WORKLOAD)
     others = 'requires="quorum"' if workload.startswith("quorum") else ""
     db = 'requires="quorum"' if workload.startswith("leader") else others
     nodes = "".join(
@@ -77,7 +81,9 @@ def build_config(
         <service name="vip" {others}>
           <colocate {leader}/><after {leader}/><ip address="192.0.2.2"/>{movable if is_moved else ""}
         </service>
-        <service name="web" {web}>{files}<ip address="192.0.2.3"/>{"" if is_moved else movable}</service>
+        <service name="web" {web}>
+          {files}<ip address="192.0.2.3"/>{"" if is_moved else movable}{job}
+        </service>
       </rm></cluster>"""
     loaded = load("cluster.conf", text.encode())
     assert loaded.cluster is not None, loaded.lines

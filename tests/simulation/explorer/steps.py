@@ -5,6 +5,8 @@ from collections.abc import Iterator
 from tests.simulation.explorer.clusters import (
     DB,
     DETACH_WORKLOAD,
+    JOB_NAME,
+    JOB_WORKLOAD,
     PRIMARY,
     QUORUM_WORKLOADS,
     SERVICES,
@@ -23,10 +25,12 @@ from standfast.cluster.maintenance.node_marks import list_active_marks
 from standfast.cluster.membership import get_incarnation
 from standfast.cluster.participant_events import AttributeSubmitted
 from standfast.cluster.replicas.replica_set import ReplicaRequest
+from standfast.cluster.store.durable_store import JOB, get_record
 from standfast.membership.view import DepartureReason
 from standfast.services.state.proposal import ServiceRequest
 from standfast.services.state.record import ServiceState
 from standfast.wire.bans import Ban, build_ban_write, list_bans
+from standfast.wire.control.jobs import make_job_key
 from standfast.wire.control.maintenance import MaintenanceAction
 from standfast.wire.control.replicas import ChangeReplica, ReplicaAction
 from standfast.wire.operations import Code, Operation
@@ -36,6 +40,7 @@ TIMEOUT_MS = 125_000  # longer than an agent call is retried, and than two retri
 TIMEOUTS_MAX = 3  # that expire one after another during a `wait`
 EDITS = {"resource-move": "is_moved", "toggle-requires": "is_toggled"}
 LOWERED_VOTES = "override:lowered-votes"  # the key of the problem that repeats the operator's promise
+JOB_KEY = make_job_key(JOB_NAME)
 DECISIONS = ("enable", "disable", "freeze", "unfreeze")
 
 
@@ -55,6 +60,7 @@ def list_steps(world: ExploredWorld) -> Iterator[str]:
         yield from _list_edits(world, console.state)
         yield from _list_node_commands(world, console.state)
         yield from _list_service_commands(world, console.state)
+        yield from _list_job_starts(world)
     elif console and len(world.machines) == 3 and sum(m.is_powered for m in world.machines.values()) == 1:
         yield "expect-one-vote"
 
@@ -204,6 +210,13 @@ def _list_service_commands(world: ExploredWorld, state: requests.ClusterState) -
                     yield f"move-by-hand {word} {nodeid}"
 
 
+def _list_job_starts(world: ExploredWorld) -> Iterator[str]:
+    """The job has one due time, and the scheduler of web's node asks to begin it if it finds no record."""
+    host = world.locate_services()[WEB] if world.workload == JOB_WORKLOAD else None
+    if host and host.is_quorate and not get_record(host.state.store, JOB, JOB_KEY).value:
+        yield f"begin-job {host.nodeid}"
+
+
 def _act_on_service(world: ExploredWorld, verb: str, service: str, machine: ExploredMachine | None) -> None:
     instance = world.leader if service == DB else service
     if verb in ("crash", "move-by-hand", "confirm-stopped") and service in SERVICES:
@@ -265,6 +278,8 @@ def _act_on_node(world: ExploredWorld, verb: str, machine: ExploredMachine) -> N
             world.submit(requests.RemovalRequest, nodeid=nodeid)
         case "set-one-vote":
             world.submit(requests.VotesRequest, nodeid=nodeid, votes=1)
+        case "begin-job":
+            world.submit(requests.JobRequest, machine, job=JOB_KEY, previous="", record=machine.name)
         case "reseed":
             change = ChangeReplica(
                 action=ReplicaAction.RESEED, service=DB, node=machine.name, data_id=machine.data_id

@@ -13,7 +13,7 @@ import pytest
 from msgspec import convert
 from tests.simulation.breakages import Breakage, broken_tree
 from tests.simulation.explorer.__main__ import COMMAND, main
-from tests.simulation.explorer.clusters import DETACH_WORKLOAD, LAYOUTS, PRIMARY, WORKLOADS
+from tests.simulation.explorer.clusters import DETACH_WORKLOAD, JOB_WORKLOAD, LAYOUTS, PRIMARY, WORKLOADS
 from tests.simulation.explorer.fingerprint import compute_fingerprint
 from tests.simulation.explorer.search import take_step
 from tests.simulation.explorer.steps import list_steps
@@ -139,15 +139,16 @@ def test_search_finds_the_breakage_and_prints_its_replay(breakage):
 
 def test_every_kind_of_request_is_issued():
     issued = set()
-    for path in (
-        [],
-        ["disable web", "freeze vip"],
-        ["stops-fail 1", "disable vip"],
-        ["power-loss 2", "power-loss 3"],
-        ["fence-device-fails", "power-loss 3"],
-        ["stops-fail 1", "cluster-stop"],
+    for workload, *path in (
+        [JOB_WORKLOAD],
+        ["replicated"],
+        ["replicated", "disable web", "freeze vip"],
+        ["replicated", "stops-fail 1", "disable vip"],
+        ["replicated", "power-loss 2", "power-loss 3"],
+        ["replicated", "fence-device-fails", "power-loss 3"],
+        ["replicated", "stops-fail 1", "cluster-stop"],
     ):
-        world = ExploredWorld("three", "replicated")
+        world = ExploredWorld("three", workload)
         for step in path:
             assert step in list_steps(world)
             world, _ = take_step(world, step)
