@@ -62,6 +62,11 @@ class Rack:
         with self._lock:
             return node in self._boots or self._switch("status", node) == "ok on"
 
+    def list_pending_cuts(self) -> list[str]:
+        """Return the nodes whose BMC has accepted an off command, and has yet to cut the power."""
+        with self._lock:
+            return sorted(self._cuts)
+
     def list_nodes(self, change: PowerChange, since_s: float = 0) -> list[str]:
         """Return the node of each such event since that monotonic time."""
         return [event.node for event in self.events if event.change is change and event.time_s >= since_s]

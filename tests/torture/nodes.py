@@ -76,6 +76,10 @@ class Nodes(ABC):
         """Return the nodes that a watchdog has reset since the last call. Only the lab has watchdogs."""
         return []
 
+    def list_pending_cuts(self) -> list[str]:
+        """Return the nodes that will lose power, because of a command that their device has accepted."""
+        return []
+
     def cut_link(self, one: str, other: str) -> None:
         """Drop all traffic between two nodes, also after they have rebooted."""
         self.causes.links.add(frozenset((one, other)))
@@ -208,6 +212,9 @@ class SiteNodes(LabNodes):
         self._workload = workload
         site.rack.listener = self._record_power_event
         site.rack.is_failing = partial(workload.has_fault, "fencing", "outage")
+
+    def list_pending_cuts(self) -> list[str]:
+        return self.site.rack.list_pending_cuts()
 
     def lose_packets(self, node: str, percent: int) -> None:
         """Let a node's cable lose packets until the links are restored. That excuses what its isolation would."""

@@ -35,6 +35,7 @@ def await_recovery(trial: Trial) -> None:
         trial.watch(1)
         running = trial.list_running()
         problems = trial.expected.list_differences(running)
+        problems += [f"{node} is about to lose power" for node in trial.nodes.list_pending_cuts()]
         problems += [
             f"{server} runs on {node} although its start did not finish"
             for server, node in running.items() & trial.judge.unfinished_starts

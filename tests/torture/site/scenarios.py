@@ -147,7 +147,9 @@ def _shut_down(trial: Trial, nodes: Collection[str], slow: str) -> None:
             LONG_STOP_S + RECOVERY_TIMEOUT_S,
         )
         trial.watch(1)
-    assert all(shutdown.result() for shutdown in shutdowns)
+    for node, shutdown in zip(nodes, shutdowns, strict=True):
+        if not shutdown.result():
+            raise Violation(f"healthy node lost: {node} went down before its shutdown had ended")
     for server in scripts:
         if (server, slow) not in trial.clean_exits:
             raise Violation(f"stop cut short: {slow} went down while {server} was running")
