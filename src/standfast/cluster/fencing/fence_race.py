@@ -37,10 +37,12 @@ from standfast.fencing.two_node_race import (
     describe_isolation,
 )
 from standfast.ids import NodeId
+from standfast.wire.control.fencing import Proof
 from standfast.wire.reasons import DAEMON_HUNG, ReasonCode
 
 HEAD_START_MS = 10_000  # BMCs take up to 8 s from the command to the cut
 DRILL_MARGIN_MS = 2_000  # added to a device's measured time
+CALLS_UNTIL_OFF = 3  # our status query, the agent's own, and its command
 OLDER_PEER_WAIT_MS = 3_000  # how long the previous release waits when it goes second
 
 
@@ -59,7 +61,8 @@ def decide_fence_race(
         return RaceDecision(RaceAction.FENCE, "has no race, because its peer was expelled or has no daemon")
     wait_ms = compute_head_start_ms(state)
     delays_ms = {node.nodeid: compute_node_delay_ms(node) for node in state.config.nodes}
-    create_turn = partial(_create_turn, wait_ms, max(delays_ms.values()))
+    shortest_ms, longest_ms = min(delays_ms.values()), max(delays_ms.values())
+    create_turn = partial(_create_turn, wait_ms, max(wait_ms + shortest_ms, longest_ms))
     has_lower_id = me < victim.nodeid
     if has_delay(state.config.nodes):
         is_protected = delays_ms[me] > delays_ms[victim.nodeid]
@@ -92,14 +95,30 @@ def compute_head_start_ms(state: ClusterState) -> int:
 
     If a link fails in one direction only, the node that still hears its peer notices the loss one token timeout later.
     """
-    drilled_ms = max(find_slowest_cut_ms(state, node.nodeid) for node in state.config.nodes)
-    return max(HEAD_START_MS, drilled_ms + state.config.token_ms + DRILL_MARGIN_MS)
+    drilled_ms = [find_slowest_cut_ms(state, node.nodeid) for node in state.config.nodes]
+    lag_ms = 0 if all(drilled_ms) else _estimate_lag_ms(state)
+    return max(HEAD_START_MS + lag_ms, max(drilled_ms) + state.config.token_ms + DRILL_MARGIN_MS)
 
 
-def _create_turn(head_start_ms: int, delay_ms: int, *, is_first: bool, is_required: bool) -> Turn:
-    """Return a node's turns. They alternate with the peer's, and begin when a fencing after the head start has ended."""
+def _estimate_lag_ms(state: ClusterState) -> int:
+    """Return how much later one node's command reaches its device than the other's, in whole seconds of the checks."""
+    first_methods = {(node.nodeid, method.name) for node in state.config.nodes for method in node.methods[:1]}
+    times_ms = [
+        sum(
+            p.ms
+            for p in report.paths
+            if (p.victim, p.method) in first_methods and p.proof is not Proof.FAILED
+        )
+        for report in state.fence.reports
+    ]
+    known_ms = [ms for ms in times_ms if ms] or [0]
+    return CALLS_UNTIL_OFF * (max(known_ms) - min(known_ms)) // 1000 * 1000
+
+
+def _create_turn(head_start_ms: int, punctual_ms: int, *, is_first: bool, is_required: bool) -> Turn:
+    """Return a node's turns. They alternate with the peer's, and begin when a fencing at `punctual_ms` has ended."""
     gap_ms = 3 * head_start_ms // 2
-    return Turn(max(head_start_ms, delay_ms) + gap_ms * (1 if is_first else 2), 2 * gap_ms, is_required)
+    return Turn(punctual_ms + gap_ms * (1 if is_first else 2), 2 * gap_ms, is_required)
 
 
 def _has_device(state: ClusterState, nodeid: NodeId) -> bool:

@@ -17,12 +17,14 @@ from standfast.cluster.replication.initial_state import create_initial_state
 from standfast.cluster.state import ClusterState, Member, MemberStatus
 from standfast.conf.fencing.drill_result import DrillResult, compute_method_digest
 from standfast.conf.load import load
+from standfast.fencing.device_checks import CheckReport
 from standfast.fencing.domain import FenceDomain, add_victim
 from standfast.fencing.two_node_race import Connectivity, RaceAction, RaceHistory, RouterStatus, Turn
 from standfast.ids import BootId, Incarnation, NodeId
 from standfast.membership.quorum import Ballot
 from standfast.membership.votes import build_vote_table
 from standfast.services.state.record import ServiceRecord, ServiceState
+from standfast.wire.control.fencing import FencePath, Proof
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 
 FIRST, SECOND = NodeId(1), NodeId(2)
@@ -159,11 +161,31 @@ def test_same_delay_on_both_nodes_leaves_the_head_start() -> None:
 
 
 @pytest.mark.parametrize(
-    ("bmc", "firsts_ms"), [(("", ""), [25_000, 40_000]), (("", 'delay="20"'), [50_000, 35_000])]
+    ("bmc", "firsts_ms"),
+    [
+        (("", ""), [25_000, 40_000]),
+        (("", 'delay="20"'), [50_000, 35_000]),
+        (('delay="15"', 'delay="15"'), [40_000, 55_000]),
+    ],
 )
 def test_late_nodes_take_turns_after_a_punctual_fencing_has_ended(bmc, firsts_ms) -> None:
     turns = [Node(me, bmc=bmc).meet().lose_peer().decide(ROUTED).turn for me in (FIRST, SECOND)]
     assert turns == [Turn(first_ms, 30_000) for first_ms in firsts_ms]
+
+
+@pytest.mark.parametrize(
+    ("took_ms", "proof", "wait_ms"),
+    [(500, Proof.UNPROVEN, 10_000), (3_200, Proof.UNPROVEN, 19_000), (20_000, Proof.FAILED, 10_000)],
+)
+def test_undrilled_device_that_answers_slower_than_the_peers_lengthens_the_head_start(
+    took_ms: int, proof: Proof, wait_ms: int
+) -> None:
+    node = Node(SECOND).meet().lose_peer()
+    prompt = FencePath(victim=FIRST, method="1", device="bmc", agent="", proof=Proof.UNPROVEN, ms=200)
+    paths = {SECOND: prompt, FIRST: replace(prompt, victim=SECOND, proof=proof, ms=took_ms)}
+    reports = tuple(CheckReport(by=by, round=0, version=1, at_s=0, paths=(paths[by],)) for by in paths)
+    node.state = replace(node.state, fence=replace(node.state.fence, reports=reports))
+    assert node.wait_ms() == wait_ms
 
 
 @pytest.mark.parametrize(("cut_ms", "wait_ms"), [(500, 10_000), (5_000, 10_000), (8_000, 13_000)])
