@@ -65,10 +65,12 @@ def site_rig(
     fencing: Sequence[Literal["bmc", "watchdog"]] = ("bmc",),
     more: str = "",
     disks: int = 0,
+    has_witness: bool = False,
 ) -> Iterator[SiteRig]:
     """Yield a cluster whose service runs. `fencing` lists its methods in order, and `more` is added to <rm>.
 
     The BMCs exist even if they are not configured. With shared `disks`, so do the watchdogs.
+    A witness is a quorum server on the client's machine, which the nodes use until their next boot.
     """
     need_corosync()
     if missing := find_missing_packages():
@@ -79,7 +81,7 @@ def site_rig(
         (folder / "database").chmod(0o755)
         (folder / "stop-seconds").write_text("0\n")
         (folder / "stops").touch()
-        (folder / "cluster.conf").write_text(_render_configuration(nodes, folder, more))
+        (folder / "cluster.conf").write_text(_render_configuration(nodes, folder, more, has_witness))
         options = LabOptions(
             directory=folder / "lab",
             config=folder / "cluster.conf",
@@ -98,6 +100,8 @@ def site_rig(
             with rig.probing:
                 obstacle = wait_until_ready(lab, COMMAND_S_MAX)
                 assert not obstacle, obstacle
+                if has_witness:
+                    _start_witness(rig)
                 commands = {
                     "bmc": build_device_command(site.names),
                     "watchdog": ["standfast", "fence", "watchdog", "enable", "--yes"],
@@ -109,9 +113,18 @@ def site_rig(
                 yield rig
 
 
-def _render_configuration(count: int, folder: Path, more: str) -> str:
+def _start_witness(rig: SiteRig) -> None:
+    rig.lab.core.run(("sh", "-c", "mkdir -p /run/corosync-qnetd && corosync-qnetd -s off"), check=True)
+    for name in rig.names:
+        rig.shell(name, "mkdir -p /run/corosync-qdevice", "corosync-qdevice")
+    eventually(lambda: all("Total votes: 3" in rig.shell(name, "cman_tool status") for name in rig.names))
+
+
+def _render_configuration(count: int, folder: Path, more: str, has_witness: bool) -> str:
     nodes = "".join(f'<clusternode name="vapp{number}" nodeid="{number}"/>' for number in range(1, count + 1))
     cman = '<cman two_node="1" expected_votes="1"/>' if count == 2 else "<cman/>"
+    if has_witness:
+        cman = '<cman/><quorumd model="net" host="10.1.4.1" tls="off"/>'
     return f"""<cluster name="site" config_version="1">
 <clusternodes>{nodes}</clusternodes>{cman}
 <rm><service name="{SERVICE}">

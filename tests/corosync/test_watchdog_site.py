@@ -1,11 +1,11 @@
-"""Three nodes with watchdog leases and the default timers, on an ordinary site."""
+"""Nodes with watchdog leases and the default timers, on an ordinary site."""
 
 import re
 from collections.abc import Iterator
 
 import pytest
 from tests.corosync.site_rig import SiteRig, site_rig
-from tests.corosync.storm_rig import now_ms
+from tests.corosync.storm_rig import SERVICE, now_ms
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.long, pytest.mark.timeout(600)]
@@ -18,11 +18,15 @@ def rig() -> Iterator[SiteRig]:
         yield rig.begin()
 
 
-def test_only_one_end_of_a_lossy_path_withdraws_and_it_returns_after_the_repair(rig: SiteRig) -> None:
-    ends = ("vapp1", "vapp2")
+def damage_path(rig: SiteRig, ends: tuple[str, str], percent: int) -> None:
     for end, peer in (ends, ends[::-1]):
         address = rig.shell(peer, "ip -brief link show eth0").split()[2]
-        rig.drop_input(end, f"ether saddr {address} numgen random mod 100 < 60")
+        rig.drop_input(end, f"ether saddr {address} numgen random mod 100 < {percent}")
+
+
+def test_only_one_end_of_a_lossy_path_withdraws_and_it_returns_after_the_repair(rig: SiteRig) -> None:
+    ends = ("vapp1", "vapp2")
+    damage_path(rig, ends, 60)
 
     lost = eventually(lambda: re.search(r"fence\.done subject=(\S+)", rig.log()), within_s=150)[1]
     assert lost in ends
@@ -33,6 +37,27 @@ def test_only_one_end_of_a_lossy_path_withdraws_and_it_returns_after_the_repair(
     for end in ends:
         rig.drop_nothing(end)
     rig.await_members()
+
+
+@pytest.mark.parametrize("cable", ["vapp1", "vapp2", "between"])
+def test_lossy_cable_costs_only_one_of_two_nodes_with_a_witness(cable: str) -> None:
+    with site_rig(2, fencing=("watchdog",), has_witness=True) as rig:
+        rig.await_members()
+        rig.begin()
+        rig.shell("vapp1", f"standfast service move {SERVICE} {cable.replace('between', 'vapp1')} --yes")
+        rig.set_stop_time(20)  # the daemon of a node that withdraws outlives its corosync
+        if cable == "between":
+            damage_path(rig, rig.names, 45)
+        else:
+            rig.site.set_loss(cable, 45)
+
+        def find_lost() -> set[str]:
+            return {*re.findall(r"node\.gives-way subject=(\S+)", rig.log()), *rig.site.list_resets()}
+
+        eventually(lambda: len(find_lost()) > 1 or "fence.done" in rig.log(), within_s=200)
+        (survivor,) = set(rig.names) - find_lost()
+        assert survivor != cable
+        eventually(lambda: rig.owner(on=survivor) == survivor)
 
 
 def test_cable_with_bit_errors_costs_only_its_own_node(rig: SiteRig) -> None:

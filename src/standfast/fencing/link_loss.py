@@ -12,6 +12,7 @@ probes the other nodes and the quorum server, which can have three results:
 
 In the first case, the path to one peer may still be lossy, which stalls the ring too. From here that looks like a fault
 of the peer's link, so the node asks a third node to probe the peer. If that finds no loss, one end of the path withdraws.
+A quorum server cannot be asked. One of two nodes therefore waits until a peer with a lossy link would have withdrawn.
 
 Withdrawing is as safe as a crash of corosync: the others fence the node as usual.
 See docs/dev/decisions/partial-partitions.md.
@@ -34,6 +35,10 @@ WITHDRAWAL_PERCENT = 40
 LATE_WITHDRAWAL_PERCENT = 10
 REJOIN_PERCENT = 15
 _PATH_PERCENT_MIN = 25  # far enough from CLEAN_PERCENT that one lossy link cannot yield both by chance
+_PATH_PERCENT_MAX = 95  # beyond it, a peer with such a link might get too few answers to notice
+PATIENCE_SERIES = (
+    4  # of PROBES_MAX probes; they outlast one renewal of the peer's lease, and two of its own tests
+)
 PROBES_MAX = 200  # for each peer; at a loss of 90% in each direction, two of them are answered
 CLEAN_PERCENT = 5  # below this share, a third node confirms that a peer's own link works
 PROBES_MIN = 60  # for a share to be meaningful
@@ -117,6 +122,15 @@ def must_yield_path(nodeid: NodeId, peer: NodeId, ring: Collection[int]) -> bool
     the third node can form no other ring that contains it, so the other end stays.
     """
     return peer in ring and (nodeid not in ring or nodeid > peer)
+
+
+def is_peer_staying(results: Sequence[ProbeResult]) -> bool:
+    """Return True if a peer still runs behind a steady loss that it would have noticed on its own link."""
+    return (
+        is_loss_steady(results)
+        and ProbeResult.REFUSED not in results
+        and compute_loss_percent(results) <= _PATH_PERCENT_MAX
+    )
 
 
 def compute_loss_percent(results: Sequence[ProbeResult]) -> int:

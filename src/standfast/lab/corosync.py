@@ -4,11 +4,10 @@ import asyncio
 
 from standfast.conf.model import Cluster
 from standfast.errors import StandfastError
-from standfast.fencing.link_loss import REJOIN_PERCENT, find_overdue_lease_ms
 from standfast.lab.logbook import log_exit, log_message
 from standfast.lab.processes import Reaper
 from standfast.node.corosync import corosync_process
-from standfast.node.corosync.lossy_link import describe_lossy_link
+from standfast.node.corosync.lossy_link import describe_obstacle_to_joining
 from standfast.node.corosync.partial_split import (
     STARTUP_EXTENSION_S,
     find_partial_partition,
@@ -59,9 +58,7 @@ class CorosyncProcess:
         """Return what `standfast node start --prepare` would wait for, or ""."""
         where = str(build_node_paths("").cluster_conf)
         (me,) = [node.nodeid for node in cluster.nodes if node.name == self._name]
-        if find_overdue_lease_ms(cluster, me) is not None and (
-            loss := describe_lossy_link(cluster, where, me, REJOIN_PERCENT)
-        ):
+        if loss := describe_obstacle_to_joining(cluster, where, me):
             return loss
         others = {node.nodeid for node in cluster.nodes} - {me}
         answers = query_peer_node_lists(cluster, where, others, extension_s=STARTUP_EXTENSION_S)

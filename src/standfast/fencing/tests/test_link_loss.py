@@ -16,6 +16,7 @@ from standfast.fencing.link_loss import (
     find_overdue_lease_ms,
     is_link_at_fault,
     is_loss_steady,
+    is_peer_staying,
     must_yield_path,
 )
 
@@ -95,6 +96,19 @@ def test_light_loss_is_blamed_at_once_if_a_quorum_server_must_decide_afterwards(
     cluster, light = make_cluster(2, SERVER), [LOST, *CLEAN[:4]] * 40
     percent = choose_withdrawal_percent(cluster, 2, find_overdue_lease_ms(cluster, 2))
     assert is_link_at_fault(cluster, 2, {1: light, WITNESS: light}, percent)
+
+
+@pytest.mark.parametrize(
+    ("results", "is_staying"),
+    [
+        pytest.param(LOSSY, True, id="a lossy path"),
+        pytest.param([*LOSSY, REFUSED], False, id="the peer has withdrawn"),
+        pytest.param(LOSSY + CLEAN[:20], False, id="the loss has ended"),
+        pytest.param([*SILENT[:49], ACCEPTED] * 4, False, id="the peer may not have noticed"),
+    ],
+)
+def test_one_of_two_nodes_yields_only_to_a_peer_that_stays(results, is_staying) -> None:
+    assert is_peer_staying(results) is is_staying
 
 
 def test_link_that_flaps_or_was_repaired_has_no_steady_loss() -> None:

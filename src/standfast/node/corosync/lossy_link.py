@@ -21,6 +21,7 @@ from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.model import Cluster
 from standfast.fencing.link_loss import (
     CLEAN_PERCENT,
+    PATIENCE_SERIES,
     PROBES_MAX,
     PROBES_MIN,
     REJOIN_PERCENT,
@@ -31,6 +32,7 @@ from standfast.fencing.link_loss import (
     find_overdue_lease_ms,
     is_link_at_fault,
     is_loss_steady,
+    is_peer_staying,
     list_clean_peers,
     must_yield_path,
 )
@@ -43,7 +45,7 @@ INTERVAL_S = 0.01  # between two probes of one peer
 ANSWER_S = 0.25  # the least time for an answer
 RETRY_S = 2.0
 OPINION_S_MAX = 3.0  # for a third node to probe a peer
-PROBES_S_MAX = 10.0  # for any function of this module that returns a result
+PROBES_S_MAX = 20.0  # for any function of this module that returns a result
 REMEDY = "check its cable, switch port and network load; see: ip -s link"
 _RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 _BURST_MAX = 10  # probes of one peer at a time
@@ -54,10 +56,13 @@ _RESULTS = {0: ProbeResult.ACCEPTED, errno.ECONNREFUSED: ProbeResult.REFUSED}
 Endpoint = tuple[str, int]
 
 
-def describe_lossy_link(cluster: Cluster, where: str, nodeid: NodeId, limit_percent: int) -> str:
-    """Probe the peers, and return the loss for which this node must withdraw, or "". Blocks for a few seconds.
+def describe_lossy_link(
+    cluster: Cluster, where: str, nodeid: NodeId, limit_percent: int, *, is_joining: bool = False
+) -> str:
+    """Probe the peers, and return the loss for which this node must stay out, or "". Blocks for a few seconds.
 
-    `where` names cluster.conf in messages. Raises ConfError, OSError.
+    `where` names cluster.conf in messages. One of two nodes that `is_joining` yields whatever its ID.
+    Raises ConfError, OSError.
     """
     endpoints = _list_endpoints(cluster, where, nodeid)
     probes: dict[NodeId, list[ProbeResult]] = {peer: [] for peer in endpoints}
@@ -76,9 +81,22 @@ def describe_lossy_link(cluster: Cluster, where: str, nodeid: NodeId, limit_perc
                 break
         else:
             return ""
+    if clean == [WITNESS]:
+        if not is_joining and nodeid < suspect:
+            return ""
+        return _describe_lossy_pair(
+            cluster, suspect, endpoints[suspect], 1 if is_joining else PATIENCE_SERIES
+        )
     return _describe_lossy_path(
         cluster, nodeid, suspect, {peer: endpoints[peer] for peer in (*clean, suspect)}
     )
+
+
+def describe_obstacle_to_joining(cluster: Cluster, where: str, nodeid: NodeId) -> str:
+    """Return the loss with which this node would endanger the others' leases, or "". Raises ConfError, OSError."""
+    if find_overdue_lease_ms(cluster, nodeid) is None:
+        return ""
+    return describe_lossy_link(cluster, where, nodeid, REJOIN_PERCENT, is_joining=True)
 
 
 def is_path_clean(nodeid: NodeId, endpoint: Endpoint) -> bool:
@@ -102,10 +120,8 @@ def wait_until_link_works(
     cluster: Cluster, where: str, nodeid: NodeId, report: Callable[[str], None]
 ) -> None:
     """Delay the start of corosync while this node would endanger the others' leases. Raises ConfError, OSError."""
-    if find_overdue_lease_ms(cluster, nodeid) is None:
-        return
     is_reported = False
-    while problem := describe_lossy_link(cluster, where, nodeid, REJOIN_PERCENT):
+    while problem := describe_obstacle_to_joining(cluster, where, nodeid):
         if not is_reported:
             report(f"{problem}, and joining would stall the cluster. This node waits; {REMEDY}")
         is_reported = True
@@ -162,6 +178,20 @@ class _Handshake:
         """Give up, unless it has ended."""
         self._socket.close()
         return self._result or ProbeResult.LOST
+
+
+def _describe_lossy_pair(cluster: Cluster, peer: NodeId, endpoint: Endpoint, series: int) -> str:
+    """Return why this node must yield to its only peer, or "" if that peer withdraws or the loss ends meanwhile."""
+    results: list[ProbeResult] = []
+    for _ in range(series):
+        results = [latest[peer] for latest in probe_endpoints({peer: endpoint})]
+        if not is_peer_staying(results):
+            return ""
+    (name,) = (node.name for node in cluster.nodes if node.nodeid == peer)
+    return (
+        f"the path between this node and {name} loses packets: {compute_loss_percent(results)}% of the probes "
+        "get no answer, but the quorum server answers"
+    )
 
 
 def _describe_lossy_path(

@@ -191,7 +191,7 @@ class NodeListServer:
 @asynccontextmanager
 async def serve_node_list(
     conf: Path, cluster_conf: Path, cluster: Cluster, nodeid: NodeId, history: NodeHistory
-) -> AsyncIterator[None]:
+) -> AsyncIterator[NodeListServer]:
     """Serve corosync.conf on this node's address for the duration of the context. A failure to listen is only logged."""
     server = NodeListServer(conf, get_key_path(cluster), cluster.name)
     try:
@@ -207,7 +207,7 @@ async def serve_node_list(
     except (StandfastError, OSError) as failure:
         _record_listen_failure(history, nodeid, failure)
     try:
-        yield
+        yield server
     finally:
         server.close()
 

@@ -301,11 +301,13 @@ async def _connect_and_run(
     )
     if options.engine == "corosync":
         await replace_example_corosync(setup.paths, me.cluster)
-        async with serve_node_list(CONF, setup.paths.cluster_conf, setup.config, me.nodeid, history):
+        async with serve_node_list(
+            CONF, setup.paths.cluster_conf, setup.config, me.nodeid, history
+        ) as server:
             keeper.notifier.send_status("looking for other nodes")
             async with guard_link_while_connecting(setup, history):
                 corosync = await corosync_engine.attach(me.nodeid, me.name, me.cluster, votes)
-            return await run_on(corosync, corosync.token_ms)
+            return await run_on(corosync, corosync.token_ms, refuse_probes=server.close)
     if options.sequencer is None:
         solo = SoloEngine(me.nodeid, me.name, votes, view_id=time.time_ns() // 1_000_000)
         if setup.paths.prefix:  # the machine's key and ports belong to another installation
@@ -327,10 +329,12 @@ async def run_daemon(
     history: NodeHistory,
     ready: Callable[[], None],
     keeper: WatchdogKeeper,
+    refuse_probes: Callable[[], None] = lambda: None,
 ) -> exits.ExitReason:
     """Run the daemon and return its exit reason. `ready` is called once the control socket accepts calls.
 
     `token_ms` sets the threshold for stall detection. It is None for the solo engine, which needs none.
+    `refuse_probes` shows the peers that this node withdraws, however long its services need to stop.
     """
     start_spare_threads()
     FILE_QUEUE.start()
@@ -365,6 +369,8 @@ async def run_daemon(
             keeper.notifier.send_ready()
             exit_reason = await ended
             logger.info("daemon.ending", extra={"because": type(exit_reason).__name__})
+            if isinstance(exit_reason, exits.GaveWay) and exit_reason.is_urgent:
+                refuse_probes()
             exit_reasons.append(await daemon.shut_down(exit_reason))
             raise _CancelTaskGroupError
     except* _CancelTaskGroupError:

@@ -55,7 +55,9 @@ async def guard_link_while_connecting(setup: StartupInputs, history: NodeHistory
     async def guard() -> None:
         began_ms = read_boottime_ms()
         await asyncio.sleep(2 * RENEWAL_MS / 1000)
-        while not (problem := await _test_link(setup, setup.config, read_boottime_ms() - began_ms)):
+        while not (
+            problem := await _test_link(setup, setup.config, read_boottime_ms() - began_ms, is_joining=True)
+        ):
             await asyncio.sleep(PAUSE_S)
         history.add("node.gives-way", setup.me.name, f"{problem}; {REMEDY}")
         with suppress(StandfastError, OSError):  # the next daemon tries again
@@ -73,12 +75,13 @@ async def guard_link_while_connecting(setup: StartupInputs, history: NodeHistory
         raise failures.exceptions[0] from None
 
 
-async def _test_link(setup: StartupInputs, cluster: Cluster, age_ms: int) -> str:
+async def _test_link(setup: StartupInputs, cluster: Cluster, age_ms: int, *, is_joining: bool = False) -> str:
     percent = choose_withdrawal_percent(cluster, setup.me.nodeid, age_ms)
     where = str(setup.paths.cluster_conf)
     # Other checks report unresolved names, and a shortage of descriptors, threads or memory.
     with suppress(StandfastError, OSError, RuntimeError, MemoryError):
         return await call_in_thread_with_timeout(
-            lambda: describe_lossy_link(cluster, where, setup.me.nodeid, percent), PROBES_S_MAX
+            lambda: describe_lossy_link(cluster, where, setup.me.nodeid, percent, is_joining=is_joining),
+            PROBES_S_MAX,
         )
     return ""
