@@ -19,6 +19,8 @@ UEFI = (
     *("-drive", f"if=pflash,format=raw,readonly=on,file={FIRMWARE_CODE}"),
     *("-drive", f"if=pflash,format=raw,snapshot=on,file={FIRMWARE_SETTINGS}"),
 )
+# Without option 210, pxelinux looks for its files next to boot.ipxe.
+CHAIN_TO_PXELINUX = "#!ipxe\nset 210:string tftp://10.1.4.1/\nchain tftp://10.1.4.1/pxelinux.0\n"
 LOADERS = {  # QEMU's options, those of its card, and a text that only this loader prints
     "ipxe": ((), "", "boot.ipxe"),
     "pxelinux": ((), "", "PXELINUX"),
@@ -42,7 +44,7 @@ def test_machine_reboots_after_a_failure(core, loader, image) -> None:
     core.run("sed", "-i", "-e", f"1i image = {image}", "-e", "/^image/d", "/etc/cluster/boot.toml")
     core.must("apply")
     if loader == "pxelinux":  # QEMU has no other BIOS network firmware than iPXE
-        core.run("sh", "-c", "printf '#!ipxe\\nchain tftp://10.1.4.1/pxelinux.0\\n' >/srv/www/boot.ipxe")
+        core.path("/srv/www/boot.ipxe").write_text(CHAIN_TO_PXELINUX)
     machine = core.start(
         *(*MACHINE, *options, "-m", "128", "-boot", "n", "-machine", "graphics=off"),
         *("-netdev", "tap,id=n,ifname=tap0,script=no,downscript=no"),
@@ -56,4 +58,5 @@ def test_machine_reboots_after_a_failure(core, loader, image) -> None:
         machine.kill()
         machine.wait()
     console = core.read("/srv/console").decode(errors="replace")
-    assert (status, text in console) == (0, True), console
+    # Without ldlinux.c32, pxelinux reads no configuration, and reboots by itself after five minutes.
+    assert (status, text in console, "ldlinux.c32" in console) == (0, True, False), console

@@ -80,9 +80,9 @@ def _quote_for_grub(line: str) -> str:
     return " ".join("'" + word.replace("'", "'\\''") + "'" for word in line.split())
 
 
-# After a failure, pxelinux shows its prompt until the timeout.
+# After a failure, pxelinux shows its prompt. One stray character on a serial console would cancel a plain TIMEOUT.
 _PXELINUX_RETRY = f"""\
-TIMEOUT {10 * RETRY_S}
+TOTALTIMEOUT {10 * RETRY_S}
 ONTIMEOUT again
 LABEL again
   COM32 reboot.c32

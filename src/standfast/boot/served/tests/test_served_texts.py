@@ -75,6 +75,12 @@ def test_a_node_without_an_image_has_no_file_and_the_first_one_says_why(at) -> N
     assert "standfast boot check" in texts["/data/bootserv/boot.ipxe"]
 
 
+@pytest.mark.parametrize("name", ["default", "01-00-0c-29-10-52-d4"])
+def test_pxelinux_reboots_after_a_timeout_that_no_key_cancels(at, name) -> None:
+    text = render_served_files(SITE, at, {})[f"/tftpboot/pxelinux.cfg/{name}"]
+    assert text.endswith("\nTOTALTIMEOUT 100\nONTIMEOUT again\nLABEL again\n  COM32 reboot.c32\n")
+
+
 @pytest.mark.parametrize(
     ("options", "consoles"),
     [("quiet", ["tty0", "ttyS0,115200"]), ("console=ttyS1,57600", ["tty0", "ttyS1,57600"])],
