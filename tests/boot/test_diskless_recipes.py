@@ -126,6 +126,7 @@ def test_recipe_holds_after_all_nodes_have_rebooted(rebooted, recipe) -> None:
             "cluster backup /root/b.tar.gz --yes; standfast cluster restore /root/b.tar.gz --yes",
             "standfast boot apply",
         ),
+        ("cluster rollout --reboot -- apt-get --yes upgrade", "standfast boot image build"),
         ("console --enable", "run the console on the boot server"),
     ],
 )

@@ -11,7 +11,9 @@ import pytest
 from tests.processes.daemon.rig import Node, Rig, rig
 from tests.support.waiting import eventually
 
+from standfast.wire.boot_receipt import RECEIPT_PATH
 from standfast.wire.control.protocol import DrainNode, LeaveCluster, OperateService
+from standfast.wire.control.rollout import BeginRollout, RolloutOrder
 from standfast.wire.operations import Operation
 
 pytestmark = pytest.mark.lab
@@ -53,7 +55,7 @@ def _cluster(three: Rig) -> Rig:
     rollout(first, "--cancel")
     (three.folder / "updates").write_text("")
     for node in three.nodes:
-        for name in ("hold", "fail", "broken"):
+        for name in ("hold", "fail", "broken", RECEIPT_PATH):
             (node.root / name).unlink(missing_ok=True)
         first.ask(DrainNode(nodename=node.name, drained=False))
     first.ask(OperateService(operation=Operation.DISABLE, service="service:pinned"))
@@ -204,6 +206,19 @@ def test_service_that_would_be_down_or_is_frozen_refuses_it(cluster: Rig) -> Non
 def test_invalid_call_gives_a_clear_error(three: Rig, words: tuple[str, ...], said: str) -> None:
     refused = rollout(three.nodes[0], *words)
     assert (refused.returncode, said in refused.stderr) == (1, True), refused.stderr
+
+
+def test_diskless_node_names_the_boot_server_instead_of_rebooting_after_an_update(cluster: Rig) -> None:
+    vapp1, vapp2, _ = cluster.nodes
+    (vapp2.root / RECEIPT_PATH).touch()
+    remedy = "run on the boot server: standfast boot image build"
+    refused = rollout(vapp2, "--reboot", "--", "true")
+    assert (refused.returncode, remedy in refused.stderr) == (1, True), refused.stderr
+    assert remedy in rollout(vapp2, "--plan", "--", "true").stdout
+
+    order = RolloutOrder(id="1", nodes=("vapp2",), command=("false",), reboot=True, limit_s=60, settle_s=0)
+    vapp1.ask(BeginRollout(order))
+    assert (remedy in rollout(vapp1).stdout, drained(cluster)) == (True, [])
 
 
 @pytest.mark.long

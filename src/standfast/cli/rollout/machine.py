@@ -6,6 +6,7 @@ Source: systemctl(1); logind keeps the time of `shutdown -r +5` in a file (src/l
 from collections.abc import Mapping
 from pathlib import Path
 
+from standfast.linux.diskless_node import refuse_if_diskless
 from standfast.linux.programs import try_program
 from standfast.linux.systemd import RUNTIME_UNIT_DIR, query_systemd
 from standfast.wire.paths import PREFIX_VARIABLE
@@ -14,6 +15,12 @@ ANSWER_S_MAX = 60.0
 SCHEDULED = Path("/run/systemd/shutdown/scheduled")
 UNFINISHED = frozenset({"half-installed", "unpacked", "half-configured"})
 OWN_UNITS = "standfast-ask@"  # their failure only means that an update was skipped
+IMAGE_REMEDY = "to update it, run on the boot server: standfast boot image build"
+
+
+def refuse_update_of_diskless_node(prefix: str) -> None:
+    """Raise RefusedError on a diskless node, where the reboot after an update would undo the update."""
+    refuse_if_diskless(prefix, "the program's changes", IMAGE_REMEDY)
 
 
 def has_systemd(environ: Mapping[str, str]) -> bool:

@@ -26,6 +26,7 @@ from standfast.command_line.predicted_losses import require_force
 from standfast.conf.instances import get_configured_name
 from standfast.errors import StandfastError, UnreachableError
 from standfast.linux.command_wrapper import INTERRUPTED
+from standfast.linux.diskless_node import is_diskless
 from standfast.operations.daemon_client import make_daemon_client
 from standfast.quantities import parse_whole_seconds
 from standfast.text import replace_unprintable
@@ -42,6 +43,7 @@ from standfast.wire.control.rollout import (
     RolloutVerb,
 )
 from standfast.wire.health import ProblemKind, Severity
+from standfast.wire.paths import PREFIX_VARIABLE
 
 PROGRAM = "standfast cluster rollout"
 _PRIMARY_NAME = "standfast cluster rollout"
@@ -150,6 +152,8 @@ def _build_rollout_request(
     status: Status, given: Mapping[str, str], command: tuple[str, ...], environ: Mapping[str, str]
 ) -> RolloutOrder:
     """Build the rollout order from the options. Raises StandfastError."""
+    if "--reboot" in given and (command or "--before" in given):
+        machine.refuse_update_of_diskless_node(environ.get(PREFIX_VARIABLE, ""))
     if "--reboot" in given and not machine.has_systemd(environ):
         raise _make_invalid_request_error("--reboot requires a node that was booted with systemd")
     # Primaries come last, so that each is switched over once, and to a node that is already updated.
@@ -216,6 +220,10 @@ def _start_rollout(cluster: ClusterClient, order: RolloutOrder, args: Invocation
     losses = cluster.predict_losses(order.nodes)
     require_force(losses, force=args.force, warn=lambda text: args.print_line(f"warning: {text}"))
     out.write(render_rollout_plan(order))
+    if order.command and is_diskless(args.environ.get(PREFIX_VARIABLE, "")):
+        out.write(
+            f"warning: a diskless node loses changed packages at its next boot; {machine.IMAGE_REMEDY}\n"
+        )
     refresh_readiness(args, None)
     status = cluster.fetch_status()
     clones = status.replicas

@@ -26,7 +26,7 @@ from standfast.cli.rollout.operator_command import (
 from standfast.command_line.dispatch import dispatch_command
 from standfast.command_line.operation_plan import describe_move
 from standfast.conf.instances import is_primary
-from standfast.errors import StandfastError, UnreachableError
+from standfast.errors import RefusedError, StandfastError, UnreachableError
 from standfast.linux.diskless_node import is_diskless
 from standfast.linux.waiting import pause
 from standfast.this_machine.dlm_state import DlmFiles
@@ -125,6 +125,12 @@ class NodeRolloutRunner:
                 assert_never(rollout.phase)
 
     def _check_preconditions(self, rollout: Rollout, note: turn_checkpoint.TurnCheckpoint) -> None:
+        if rollout.order.reboot and rollout.order.command:  # it was started on a member that has a disk
+            try:
+                machine.refuse_update_of_diskless_node(self._prefix)
+            except RefusedError as refusal:
+                self._stop(rollout, str(refusal))
+                return
         status = self._cluster.fetch_status()
         if found := obstacles.describe_service_in_transition(status):
             self._report_waiting(rollout, found)
