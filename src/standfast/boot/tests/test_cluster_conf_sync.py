@@ -6,7 +6,12 @@ import re
 import threading
 from pathlib import Path
 
-from standfast.boot.cluster_conf_sync import follow_active_config, save_active_config, store_config_durably
+from standfast.boot.cluster_conf_sync import (
+    activate_and_report,
+    follow_active_config,
+    save_active_config,
+    store_config_durably,
+)
 from standfast.boot.mirror import adopt_primary_cluster_conf
 from standfast.boot.settings_store import create_site, load_site
 from standfast.boot.site.paths import boot_paths_under
@@ -92,3 +97,20 @@ def test_a_node_that_the_cluster_keeps_is_not_removed(tmp_path, monkeypatch) -> 
     assert load_site(paths) == site
     assert Path(paths.cluster_conf).read_text() == conf
     assert Path(paths.machine_secrets_dir, "b").exists()
+
+
+def test_change_to_two_node_mode_names_the_full_stop_whatever_the_node_says(tmp_path, monkeypatch) -> None:
+    paths, said = boot_paths_under(str(tmp_path)), []
+    Path(paths.cluster_conf).parent.mkdir(parents=True)
+    pair = CONF.replace("</clusternodes>", '<clusternode name="b" nodeid="2"/></clusternodes>')
+    assert save_active_config(paths, pair.format(4))
+    two_node = pair.format(5).replace(
+        "<clusternodes>", '<cman two_node="1" expected_votes="1"/><clusternodes>'
+    )
+    Path(paths.cluster_conf).write_text(two_node)
+    (tmp_path / "ssh").write_text('#!/bin/sh\necho "stop all nodes, change it, start them" >&2; exit 1\n')
+    (tmp_path / "ssh").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    assert activate_and_report(paths, BootNode(name="a", macs=(), address="10.1.4.201"), said.append) == 1
+    assert said[-1].endswith("run: standfast boot apply --full-stop")
+    assert "stop all nodes" not in "".join(said)
