@@ -13,6 +13,7 @@ from tests.support.waiting import eventually
 from standfast.devtools.demos.demo_output import Narrator
 from standfast.devtools.emulated.boot_site import ADDRESS, WAIT_S
 from standfast.devtools.emulated.diskless_lab import CLIENT, DisklessLab
+from standfast.errors import StandfastError
 
 OVERLAY = "/etc/cluster/overlay/all"
 _CLONE_IMAGE = """
@@ -40,10 +41,14 @@ class DisklessSite:
         self.nodes = list(lab.site.nodes)[:nodes]
 
     def attempt(self, machine: str, script: str) -> subprocess.CompletedProcess[str]:
-        """Run a shell script on a node, on "core" or on "client"."""
-        return self.lab.site.core.run(
-            self.lab.build_command(machine, ("bash", "-ec", script)), timeout_s=WAIT_S
-        )
+        """Run a shell script on a node, on "core" or on "client". As with ssh, the status is 255 if it is off."""
+        try:
+            command = self.lab.build_command(machine, ("bash", "-ec", script))
+        except StandfastError as error:
+            if error.code != "lab-off":
+                raise
+            return subprocess.CompletedProcess(script, 255, "", str(error))  # a fencing may be in progress
+        return self.lab.site.core.run(command, timeout_s=WAIT_S)
 
     def run(self, machine: str, script: str) -> str:
         """Run a script that must succeed, and return its output."""
