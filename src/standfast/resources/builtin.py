@@ -76,10 +76,11 @@ _SERVICE = AgentDeclaration(
         ChildTypeOrdering(type="fs", start=2, stop=8),
         ChildTypeOrdering(type="clusterfs", start=3, stop=7),
         ChildTypeOrdering(type="netfs", start=4, stop=6),
-        ChildTypeOrdering(type="directory", start=4, stop=6),
         ChildTypeOrdering(type="nfsexport", start=5, stop=5),
         ChildTypeOrdering(type="nfsclient", start=6, stop=4),
         ChildTypeOrdering(type="ip", start=7, stop=2),
+        # A node that waits for its address must not become the owner, because the holder still changes the files.
+        ChildTypeOrdering(type="directory", start=8, stop=6),
         ChildTypeOrdering(type="smb", start=8, stop=3),
         ChildTypeOrdering(type="script", start=9, stop=1),
     ),

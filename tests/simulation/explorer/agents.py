@@ -106,7 +106,9 @@ class ResourceAgents(StoryAgents):
         )
 
     def resume_blocked(self, machine: ExploredMachine) -> None:
-        """Begin the tasks that no longer have to wait."""
+        """Begin the tasks that no longer have to wait, and fail a start whose claim of the directory was refused."""
+        if self._world.copies and self._world.copies.of[machine.name].order.refusal:
+            self._fail_blocked(machine, lambda task: isinstance(task, StartService) and task.service == WEB)
         for task in [task for task in machine.blocked if not self._must_wait(machine, task)]:
             machine.blocked.remove(task)
             (self.manage if isinstance(task, SurveyServices) else self.begin)(machine, task)

@@ -37,6 +37,9 @@ class Copies:
         self.acknowledged: frozenset[int] = frozenset()  # the files of the last node that served
         self.is_handed_over = False  # that node has stopped under the cluster's control
         self.has_split = False  # two nodes have served at once, so neither has the newest data
+        self.probes_address = (
+            False  # a split leaves the clients' network whole, so a start waits for the address
+        )
 
     def write(self) -> None:
         serving = [
@@ -50,6 +53,9 @@ class Copies:
     def claim(self, machine: ExploredMachine) -> bool:
         """Begin or continue a start. Return True once the cluster has granted it."""
         copy = self.of[machine.name]
+        others = (other for other, _ in self._list_copies() if other is not machine and other.is_powered)
+        if self.probes_address and any(WEB in other.trees for other in others):
+            return False
         if copy.phase is not CopyPhase.CLAIMING:
             copy.phase, copy.stopped_ms, copy.order = CopyPhase.CLAIMING, 0, DirectoryOrder(path=DIRECTORY)
         return copy.order.may_serve
@@ -67,9 +73,11 @@ class Copies:
 
     def stop(self, machine: ExploredMachine) -> None:
         copy = self.of[machine.name]
-        self.is_handed_over = copy.order.source == machine.name and compute_permission(machine.daemon).may_act
-        copy.phase = CopyPhase.STOPPED if self.is_handed_over else CopyPhase.IDLE
-        if self.is_handed_over:
+        is_source = copy.order.source == machine.name and compute_permission(machine.daemon).may_act
+        # Across a cut link, a stop cannot be told from a power loss.
+        self.is_handed_over = is_source and not (self.probes_address and self._world.network.sides)
+        copy.phase = CopyPhase.STOPPED if is_source else CopyPhase.IDLE
+        if is_source:
             copy.stopped_ms = copy.changed_ms = self._world.now_ms
             copy.synced_ms = {node: min(ms, copy.stopped_ms - 1) for node, ms in copy.synced_ms.items()}
         self.poll(machine)
@@ -102,7 +110,13 @@ class Copies:
         )
         directory = get_directories(state.config)[DIRECTORY]
         report, copy.progress = build_report(
-            state, directory, machine.name, status, copy.progress, now_ms=now_ms
+            state,
+            directory,
+            machine.name,
+            status,
+            copy.progress,
+            now_ms=now_ms,
+            may_act=compute_permission(daemon).may_act,
         )
         if (report,) != daemon.own_work.directories:
             machine.waiting.append(DirectoriesReported((report,)))
@@ -112,9 +126,10 @@ class Copies:
 
     def summarize(self) -> list:
         now_ms, limit_ms = self._world.now_ms, 2 * MAX_LAG_S * 1000
-        return [self.is_handed_over, self.has_split] + [
+        return [self.is_handed_over, self.has_split, self.probes_address] + [
             (
                 copy.is_cut,
+                copy.progress.is_cut_off,
                 copy.phase,
                 min(limit_ms, now_ms - min(self.acknowledged - (copy.files or set()), default=now_ms))
                 // 20_000,

@@ -16,7 +16,7 @@ from standfast.wire.operations import Operation
 
 FENCED, UNFENCED = "directory", "quorum-directory-no-device"
 VERBS = ("power-loss", "node-start", "node-stop", "isolate", "reconnect", "daemon-restart")
-OWN_STEPS = ("cut-copier", "move-web", "minutes", "blackout")
+OWN_STEPS = ("cut-copier", "cut-link", "move-web", "minutes", "blackout")
 
 
 def find_server(world):
@@ -29,6 +29,10 @@ def take_step(before, step):
     world.path += (step,)
     if step == "cut-copier":
         world.copies.of[find_server(world) or "node1"].is_cut = True
+    elif step == "cut-link" and not world.network.sides:
+        world.copies.probes_address = True
+        perform_step(world, "isolate 1")
+        return world
     elif step == "move-web" and world.console:
         world.submit(ServiceRequest, operation=Operation.RELOCATE, service=WEB)
     elif step == "minutes":
@@ -89,6 +93,10 @@ def search(layout, workload, start, depth):
         ("two", UNFENCED, "cut-copier; move-web", "node2"),
         ("two", UNFENCED, "cut-copier; node-stop 2", None),
         ("two", FENCED, "cut-copier; minutes; power-loss 2", None),
+        ("two", UNFENCED, "cut-link; power-loss 2", "node1"),
+        ("two", UNFENCED, "cut-link; minutes; power-loss 2", None),
+        ("two", UNFENCED, "cut-link; minutes; reconnect; power-loss 2", "node1"),
+        ("two", UNFENCED, "cut-link; minutes; power-loss 2; reconnect; node-start 2", "node2"),
         ("two", UNFENCED, "blackout; node-start 2", None),
         ("two", UNFENCED, "power-loss 1; minutes; blackout; node-start 2", "node2"),
         ("three", FENCED, "blackout; node-start 1; node-start 3", "node3"),

@@ -24,6 +24,8 @@ Why it holds:
 With an *arbiter* (two-node mode, a quorum device), one node can be quorate, and a majority proves nothing. A record is
 then durable once its owner has stored it, and the higher term wins a merge of the stores. A node that boots alone may
 serve only if its own record names it as the owner, without followers.
+Likewise, an owner that is lost but not fenced may serve on and drop its followers, which cannot see that. With
+requires="quorum", a follower must therefore claim within `max_lag` of that loss, or wait for the owner (reports.py).
 
 Example, with two nodes. a serves, and b follows. Both lose power, and a boots alone. b might have taken over meanwhile,
 so a waits. Had b been off for a minute before, a would have dropped it from the record, and would start.
@@ -110,6 +112,8 @@ def explain_unusable_copy(state: ClusterState, directory: Directory, node: str) 
         return ""
     if node not in list_followers(known):
         return f"is older than that on {record.owner}"
+    if own.is_cut_off:
+        return f"may be older than that on {record.owner}"
     source = reports.get(record.owner, CopyReport(path=directory.path, is_intact=True))
     is_present = record.owner in _list_member_names(state) and source.is_intact
     if is_present and find_holder(state, directory) != record.owner and node not in source.complete:

@@ -44,6 +44,7 @@ class CopyReport(Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_intact: bool = False
     size: int = 0  # only while there is no record
     newest: tuple[int, int] = (0, 0)  # only while nobody sends
+    is_cut_off: bool = False  # for longer than `max_lag`, from an owner that may have served on
     problem: str = ""
     set_aside: tuple[SetAside, ...] = ()
     term: int = 0

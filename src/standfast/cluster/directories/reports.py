@@ -12,6 +12,7 @@ from standfast.cluster.directories.ownership import (
     may_claim,
 )
 from standfast.cluster.directories.records import CopyLink, CopyReport, DirectoryRecord
+from standfast.cluster.fencing.fence_waivers import requires_fencing
 from standfast.cluster.state import ClusterState
 from standfast.conf.directories import Directory
 from standfast.services.state.record import ServiceState
@@ -26,6 +27,8 @@ class Progress(Struct, frozen=True):
 
     term: int = 0
     synced_ms: Mapping[str, int] = {}
+    separated_ms: int | None = None  # on a standby: since when the owner may have served without it
+    is_cut_off: bool = False  # as in CopyReport
 
 
 def build_order(
@@ -60,7 +63,14 @@ def build_order(
 
 
 def build_report(
-    state: ClusterState, directory: Directory, me: str, status: CopyStatus, progress: Progress, *, now_ms: int
+    state: ClusterState,
+    directory: Directory,
+    me: str,
+    status: CopyStatus,
+    progress: Progress,
+    *,
+    now_ms: int,
+    may_act: bool,
 ) -> tuple[CopyReport, Progress]:
     """Return a node's report, and its progress for the next call."""
     record = state.directories[directory.path].record
@@ -74,8 +84,11 @@ def build_report(
         problem=status.problem,
         set_aside=status.set_aside,
     )
-    if record is None or record.owner != me:
+    if record is None:
         return report, Progress()
+    if record.owner != me:
+        progress = _track_separation(state, directory, record, progress, now_ms=now_ms, may_act=may_act)
+        return replace(report, is_cut_off=progress.is_cut_off), progress
     # The followers of a term that this daemon meets for the first time have `max_lag` to prove themselves.
     synced = (
         dict(progress.synced_ms) if progress.term == record.term else dict.fromkeys(record.followers, now_ms)
@@ -105,6 +118,30 @@ def build_report(
         links=tuple(shown),
     )
     return report, Progress(record.term, synced)
+
+
+def _track_separation(
+    state: ClusterState,
+    directory: Directory,
+    record: DirectoryRecord,
+    progress: Progress,
+    *,
+    now_ms: int,
+    may_act: bool,
+) -> Progress:
+    """Return a standby's progress. Once it is cut off, it stays so until it meets the owner, even if that is fenced.
+
+    The node's own clock decides, because cluster time stands still while a start waits for its address.
+    """
+    if not state.ballot.table.arbiter or requires_fencing(state.config, directory.service):
+        return Progress()
+    if may_act and any(state.name_of(member.nodeid) == record.owner for member in state.members):
+        return Progress()
+    if may_act and all(state.name_of(victim.nodeid) != record.owner for victim in state.fence.victims):
+        return Progress(is_cut_off=progress.is_cut_off)  # the owner has left, or has been fenced
+    since_ms = now_ms if progress.separated_ms is None else progress.separated_ms
+    is_cut_off = progress.is_cut_off or now_ms - since_ms > directory.max_lag_s * 1000
+    return Progress(separated_ms=since_ms, is_cut_off=is_cut_off)
 
 
 def _choose_followers(

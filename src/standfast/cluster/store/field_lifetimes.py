@@ -270,7 +270,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     },
     "DirectoryRecord": _declare(STORED, "term owner followers is_declared"),
     "CopyReport": _declare(
-        _REPORT, "path phase is_intact size newest problem set_aside term followers complete links"
+        _REPORT, "path phase is_intact size newest is_cut_off problem set_aside term followers complete links"
     ),
     "CopyLink": _declare(_REPORT, "node lag_s percent problem"),
     "SetAside": _declare(_REPORT, "id files size"),

@@ -134,15 +134,16 @@ class DirectorySubsystem(Subsystem):
             return
         self._statuses = {d.path: self._statuses[d.path] for d in directories if d.path in self._statuses}
         reports, orders, now_ms = [], [], time.monotonic_ns() // 1_000_000
+        may_act = compute_permission(node).may_act
         for directory in directories:
             path, report, order = directory.path, None, DirectoryOrder(path=directory.path)
             if (status := self._statuses.get(path)) is not None:
                 progress = self._progress.get(path, Progress())
                 report, self._progress[path] = build_report(
-                    state, directory, me, status, progress, now_ms=now_ms
+                    state, directory, me, status, progress, now_ms=now_ms, may_act=may_act
                 )
                 reports.append(report)
-            if compute_permission(node).may_act:
+            if may_act:
                 order = replace(
                     build_order(state, directory, me, report), revision=status.revision if status else -1
                 )

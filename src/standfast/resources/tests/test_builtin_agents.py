@@ -100,7 +100,7 @@ def test_service_has_the_levels_of_the_original_and_disks_first() -> None:
     assert (drbd.type, drbd.start, drbd.stop) == ("drbd", 1, 9)
     levels = " ".join(f"{child.type} {child.start}/{child.stop}" for child in others)
     assert levels == (
-        "lvm 1/9 fs 2/8 clusterfs 3/7 netfs 4/6 directory 4/6 nfsexport 5/5 nfsclient 6/4 ip 7/2 smb 8/3 script 9/1"
+        "lvm 1/9 fs 2/8 clusterfs 3/7 netfs 4/6 nfsexport 5/5 nfsclient 6/4 ip 7/2 directory 8/6 smb 8/3 script 9/1"
     )
 
 

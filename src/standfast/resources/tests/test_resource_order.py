@@ -4,9 +4,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.resources.order import start_order, stop_order
 from standfast.resources.resource import ResourceKey, ResourceNode, iter_subtree
-from standfast.resources.tests.sample import tree_of
+from standfast.resources.tests.sample import forest, tree_of
 
 pytestmark = pytest.mark.computing
 
@@ -53,6 +54,12 @@ def test_worked_example_starts_storage_first_and_untyped_resources_last() -> Non
 def test_worked_example_stops_in_the_order_the_original_does() -> None:
     root = tree_of(WORKED, '<script name="shared" file="/shared"/>')
     assert _names(stop_order(root)) == "db1 web1 shared s1 .1 .2 f2 cli2 cli exp f1b f1 l all"
+
+
+def test_directory_is_claimed_only_once_the_address_is_free() -> None:
+    children = '<script name="app" file="/s"/><directory path="/srv/a"/><ip address="192.0.2.1"/>'
+    (tree,) = forest(f'<service name="s">{children}</service>', agents=BUILTIN_AGENTS).trees
+    assert _names(start_order(tree.root)) == "s 192.0.2.1 /srv/a app"
 
 
 def test_seed_service_starts_its_address_before_its_script_and_stops_it_after() -> None:
