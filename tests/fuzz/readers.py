@@ -11,6 +11,7 @@ from tests.fuzz.attribute_readers import ATTRIBUTE_READERS
 from tests.fuzz.boot_readers import BOOT_READERS
 from tests.fuzz.console_readers import CONSOLE_READERS
 from tests.fuzz.daemon_file_readers import DAEMON_FILE_READERS
+from tests.fuzz.directory_readers import DIRECTORY_READERS
 from tests.fuzz.dlm_readers import DLM_READERS
 from tests.fuzz.gfs2_readers import GFS2_READERS
 from tests.fuzz.iscsi_readers import ISCSI_READERS
@@ -449,6 +450,7 @@ READERS = (
     *MONITORING_READERS,
     *SERVER_READERS,
     *REPLICATION_READERS,
+    *DIRECTORY_READERS,
     *DLM_READERS,
     *ISCSI_READERS,
 )

@@ -32,11 +32,6 @@ NOT_LISTED = {
     "node/control/log_responder.py": "a Standfast program",
     "node/control/storage_inspector.py": "a Standfast program",
     "node/daemon/health/readiness_process.py": "a Standfast program",
-    "linux/copier_client.py": "a Standfast program",
-    "node/daemon/directory_subsystem.py": "a Standfast program",
-    "node/directories/__main__.py": "the daemon or root, by from_json alone",
-    "node/directories/local_copy.py": "a copy's identity, by from_json alone; a damaged one counts as missing",
-    "node/directories/receiver.py": "the same identity, by from_json alone",
     "this_machine/storage_inspection.py": "a question that the daemon has decoded and encoded again",
     "node/attributes/pacemaker_client.py": "the daemon's answer, in a script that cannot import Standfast",
     "cli/doctor/readiness.py": "a Standfast program",
@@ -91,6 +86,9 @@ FOUND = {
         b'{"v":1,"answer":{"type":"status","cluster":"c","cluster_id":1,"config_version":1,"view_id":1,"quorate":true,'
         b'"synced":true,"local":1,"nodes":[],"services":[],"unknown":"\xff"}}\n'
     ),
+    "the identity of a directory's copy": b'{"cluster":"c","node":"n","path":"/p","synced_s":%d}' % 2**62,
+    "a message between copiers": b"\x82\xa4type\xa3End\xa1x" + b"\x91" * 500_000 + b"\xc0",
+    "the log of a copier's pass": b"//1_" * 100_000,
     "cluster.conf": b"<!--" * 75_000,
     "the text of an OCF agent": b"attrd_updater " * 20_000,
     "a running agent's state file": b"9" * 5000 + b" 1",

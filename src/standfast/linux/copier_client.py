@@ -4,8 +4,14 @@ import socket
 
 from msgspec import json
 
-from standfast.decoding import UnreadableError, from_json
-from standfast.wire.directories import LINE_BYTES_MAX, CopierAnswer, CopierCall, locate_copier_socket
+from standfast.decoding import UnreadableError
+from standfast.wire.directories import (
+    LINE_BYTES_MAX,
+    CopierAnswer,
+    CopierCall,
+    decode_line,
+    locate_copier_socket,
+)
 
 
 def call_copier(prefix: str, call: CopierCall, timeout_s: float | None) -> CopierAnswer:
@@ -15,6 +21,6 @@ def call_copier(prefix: str, call: CopierCall, timeout_s: float | None) -> Copie
         connection.connect(locate_copier_socket(prefix))
         connection.sendall(json.encode(call) + b"\n")
         try:
-            return from_json(answers.readline(LINE_BYTES_MAX), CopierAnswer, bytes_max=LINE_BYTES_MAX)
+            return decode_line(answers.readline(LINE_BYTES_MAX), CopierAnswer)
         except UnreadableError as error:
             raise ConnectionResetError(0, "it has exited") from error

@@ -9,6 +9,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from standfast.decoding import from_json
 from standfast.wire.paths import paths_under, quote_file_name
 
 IDENTITY_FILE = ".standfast-directory"  # in the directory; never copied
@@ -113,6 +114,11 @@ class CopierAnswer(Struct, frozen=True, tag=True, kw_only=True):
     error: str = ""
     warning: str = ""
     names: tuple[str, ...] = ()
+
+
+def decode_line[Record](line: bytes, kind: type[Record]) -> Record:
+    """Return the record in a line to or from the copier. Raises UnreadableError."""
+    return from_json(line, kind, bytes_max=LINE_BYTES_MAX)
 
 
 def locate_copier_socket(prefix: str) -> str:

@@ -17,14 +17,14 @@ from standfast.cluster.directories.reports import Progress, build_order, build_r
 from standfast.cluster.explanation.cman_status import Addresses
 from standfast.cluster.participant import compute_permission
 from standfast.conf.directories import DIRECTORY, PORT_OFFSET, Directory
-from standfast.decoding import UnreadableError, from_json
+from standfast.decoding import UnreadableError
 from standfast.node.corosync.corosync_process import get_key_path
 from standfast.node.daemon.exit_reason import ExitReason
 from standfast.node.daemon.runtime import DaemonRuntime
 from standfast.node.daemon.startup_inputs import build_helper_environment
 from standfast.node.daemon.subsystem import Subsystem
 from standfast.resources.builtin import BUILTIN_AGENTS
-from standfast.wire.directories import LINE_BYTES_MAX, CopyStatus, DirectoryOrder, Orders
+from standfast.wire.directories import LINE_BYTES_MAX, CopyStatus, DirectoryOrder, Orders, decode_line
 from standfast.wire.ledger import CHANGES_MISSING
 
 TICK_S = 1.0
@@ -101,7 +101,7 @@ class DirectorySubsystem(Subsystem):
             if not line:
                 raise OSError("it has exited")
             silent_s = 0.0
-            for status in from_json(line, tuple[CopyStatus, ...], bytes_max=LINE_BYTES_MAX):
+            for status in decode_line(line, tuple[CopyStatus, ...]):
                 self._record_events(status, self._statuses.get(status.path, CopyStatus(path=status.path)))
                 self._statuses[status.path] = status
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from msgspec import json
 from msgspec.structs import replace
 
-from standfast.decoding import UnreadableError, from_json
+from standfast.decoding import UnreadableError
 from standfast.linux.kernel_calls import set_process_name
 from standfast.node.directories.channel import (
     BUFFER_BYTES,
@@ -32,6 +32,7 @@ from standfast.wire.directories import (
     CopierAnswer,
     CopierCall,
     Orders,
+    decode_line,
     locate_copier_socket,
 )
 from standfast.wire.paths import PREFIX_VARIABLE
@@ -138,9 +139,7 @@ class Copier:
 
     async def _serve_caller(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with closing(writer), suppress(OSError, UnreadableError, ValueError):
-            answer = await self._answer(
-                from_json(await reader.readline(), CopierCall, bytes_max=LINE_BYTES_MAX)
-            )
+            answer = await self._answer(decode_line(await reader.readline(), CopierCall))
             writer.write(json.encode(answer) + b"\n")
             await writer.drain()
 
@@ -170,7 +169,7 @@ async def run_copier(prefix: str) -> None:
     async with asyncio.TaskGroup() as tasks:
         copier = None
         while line := await reader.readline():
-            orders = from_json(line, Orders, bytes_max=LINE_BYTES_MAX)
+            orders = decode_line(line, Orders)
             if copier is None:
                 copier = Copier(prefix, orders, tasks)
                 tasks.create_task(copier.listen())

@@ -14,6 +14,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
+from standfast.decoding import UnreadableError, from_msgpack
 from standfast.linux.files import read_file
 from standfast.node.directories.confinement import CopyError
 from standfast.wire.directories import CopierAnswer, CopierCall
@@ -120,15 +121,7 @@ class Channel:
 
     async def receive(self) -> Message:
         """Return the next message."""
-        try:
-            length = int.from_bytes(await self._reader.readexactly(4))
-            if length > FRAME_BYTES_MAX:
-                raise ConnectionError(0, "the other node has sent an oversized message")
-            return _decoder.decode(await self._reader.readexactly(length))
-        except EOFError as error:
-            raise ConnectionError(0, "the other node has closed the connection") from error
-        except msgspec.MsgspecError as error:
-            raise ConnectionError(0, f"the other node has sent an invalid message: {error}") from error
+        return await read_message(self._reader)
 
     async def expect[Kind](self, kind: type[Kind]) -> Kind:
         """Return the next message, which must be of this type."""
@@ -139,6 +132,19 @@ class Channel:
     def close(self) -> None:
         """Close the connection, after what has been sent."""
         self._writer.close()
+
+
+async def read_message(reader: asyncio.StreamReader) -> Message:
+    """Return the message in the next frame. Raises OSError."""
+    try:
+        length = int.from_bytes(await reader.readexactly(4))
+        if length > FRAME_BYTES_MAX:
+            raise ConnectionError(0, "the other node has sent an oversized message")
+        return from_msgpack(await reader.readexactly(length), _decoder, bytes_max=FRAME_BYTES_MAX)
+    except EOFError as error:
+        raise ConnectionError(0, "the other node has closed the connection") from error
+    except UnreadableError as error:
+        raise ConnectionError(0, f"the other node has sent an invalid message: {error}") from error
 
 
 def create_tls_context(get_key_file: Callable[[], str], *, is_server: bool) -> ssl.SSLContext:

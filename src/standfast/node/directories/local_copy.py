@@ -4,6 +4,7 @@ import asyncio
 import os
 import shutil
 import sqlite3
+import sys
 import threading
 from collections.abc import Callable
 from contextlib import suppress
@@ -17,7 +18,7 @@ from msgspec.structs import replace
 from standfast.decoding import UnreadableError, collapse_to_line, from_json
 from standfast.linux.file_replacement import replace_file, sync_directory, write_file
 from standfast.linux.files import read_file
-from standfast.linux.uncached_read import read_uncached
+from standfast.linux.uncached_read import BYTES_MAX, read_uncached
 from standfast.node.directories import confinement
 from standfast.node.directories.confinement import CopyError
 from standfast.node.directories.rsync import require_rsync
@@ -32,11 +33,12 @@ from standfast.node.directories.versions import (
 )
 from standfast.wire.directories import (
     IDENTITY_FILE,
-    LINE_BYTES_MAX,
     SetAside,
     locate_copier_socket,
     locate_copy_state,
 )
+
+_UNIX_S_MAX = 2**36
 
 FAILURES = (CopyError, OSError, sqlite3.Error)
 """What the work on a copy may raise."""
@@ -49,6 +51,17 @@ def describe_failure(error: Exception) -> str:
         name = os.fsdecode(error.filename) if isinstance(error.filename, bytes) else error.filename
         text = f"{name}: {error.strerror}" if name else error.strerror
     return collapse_to_line(text.encode(errors="backslashreplace").decode(), 300)
+
+
+def read_identity_file(directory: Path) -> Identity | None:
+    """Return the identity in a directory, or None if it is missing or damaged. Raises OSError."""
+    try:
+        found = from_json(read_uncached(directory / IDENTITY_FILE), Identity, bytes_max=BYTES_MAX)
+    except FileNotFoundError, NotADirectoryError, UnreadableError:
+        return None
+    # The application can replace the file, and larger numbers can be neither sent nor shown.
+    has_valid_numbers = all(0 <= number <= sys.maxsize for number in (*found.history.values(), *found.newest))
+    return found if has_valid_numbers and abs(found.synced_s) <= _UNIX_S_MAX else None
 
 
 def start_thread[Result](call: Callable[[], Result], on_end: Callable[[], None]) -> asyncio.Future[Result]:
@@ -149,9 +162,7 @@ class LocalCopy:
 
     def read_identity(self, directory: Path) -> Identity | None:
         """Return the stored identity if it is this copy's. Raises OSError."""
-        try:
-            found = from_json(read_uncached(directory / IDENTITY_FILE), Identity, bytes_max=LINE_BYTES_MAX)
-        except FileNotFoundError, NotADirectoryError, UnreadableError:
+        if (found := read_identity_file(directory)) is None:
             return None
         own = self.blank
         return found if (found.cluster, found.node, found.path) == (own.cluster, own.node, own.path) else None

@@ -11,13 +11,17 @@ from stat import S_ISDIR
 
 from msgspec.structs import replace
 
-from standfast.decoding import UnreadableError, from_json
 from standfast.linux.file_replacement import sync_directory
-from standfast.linux.uncached_read import read_uncached
 from standfast.node.directories import set_aside, sqlite_files
 from standfast.node.directories.channel import Channel, Commit, Hello, Pass, Reply, Transfer
 from standfast.node.directories.confinement import CopyError, flush_file_system
-from standfast.node.directories.local_copy import FAILURES, LocalCopy, describe_failure, start_thread
+from standfast.node.directories.local_copy import (
+    FAILURES,
+    LocalCopy,
+    describe_failure,
+    read_identity_file,
+    start_thread,
+)
 from standfast.node.directories.rsync import (
     format_logged_time,
     list_log_options,
@@ -28,7 +32,6 @@ from standfast.node.directories.rsync import (
 from standfast.node.directories.set_aside import REPLACED, WORK
 from standfast.node.directories.tracker import OWN_PREFIX, read_status
 from standfast.node.directories.versions import Identity, Note, get_version, select_recent_history
-from standfast.wire.directories import IDENTITY_FILE, LINE_BYTES_MAX
 
 _LOG = WORK / "log"
 _OPTIONS = ("--backup", f"--backup-dir={REPLACED}", f"--temp-dir={WORK}", *list_log_options(_LOG))
@@ -98,11 +101,9 @@ class Receiver:
             await channel.send(Reply(error=error, is_damaged=copy.is_damaged))
 
     def _refuse_shared_directory(self) -> None:
-        with suppress(OSError, UnreadableError):
-            found = from_json(
-                read_uncached(Path(self._copy.blank.path, IDENTITY_FILE)), Identity, bytes_max=LINE_BYTES_MAX
-            )
-            if found.run == self._hello.run:
+        with suppress(OSError):
+            found = read_identity_file(Path(self._copy.blank.path))
+            if found is not None and found.run == self._hello.run:
                 raise CopyError(f"it is the same directory as on {found.node}; remove the directory resource")
 
     def _prepare(self, announced: Pass) -> Reply:

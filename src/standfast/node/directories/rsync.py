@@ -26,7 +26,7 @@ Spawner = Callable[[Callable[[], subprocess.Popen[bytes]]], Awaitable[subprocess
 """Calls a function in the thread whose working directory and mounts the program is to have."""
 
 ATTRIBUTES = ("-lptgoHAXS", "--modify-window=-1")  # devices, sockets and pipes are left out
-_LOG_BYTES_MAX = 4 * 1024**3  # about 100 bytes for each file
+LOG_BYTES_MAX = 4 * 1024**3  # about 100 bytes for each file
 _VANISHED = 24  # rsync's exit status if files were deleted while it ran
 _REMOTE_SHELL = """sh -c 'exec 4<&0; { echo "$*"; exec cat <&4; } >&3 & exec cat <&3' sh"""
 _SERVER_OPTION = re.compile(
@@ -34,7 +34,7 @@ _SERVER_OPTION = re.compile(
     r"|--(server|delete|force|no-implied-dirs|no-r|no-relative|ignore-missing-args)"
 )
 # The log has names unescaped, but no name contains "//". That of a directory ends in "/".
-_LOGGED_FILE = re.compile(rb"//([-0-9/: ]+)_(.*?)/?//\n", re.DOTALL)
+_LOGGED_FILE = re.compile(rb"//([-0-9/: ]+)_((?:[^/]++|/(?!/))*+)/?//\n")
 
 
 def require_rsync() -> None:
@@ -56,7 +56,7 @@ def list_log_options(log: Path) -> tuple[str, ...]:
 def read_logged_times(log: Path) -> dict[bytes, bytes]:
     """Return the sender's modification time of each file in the server's log. Raises OSError."""
     try:
-        return {match[2]: match[1] for match in _LOGGED_FILE.finditer(read_file(log, _LOG_BYTES_MAX))}
+        return {match[2]: match[1] for match in _LOGGED_FILE.finditer(read_file(log, LOG_BYTES_MAX))}
     except FileNotFoundError:
         return {}
 
