@@ -18,6 +18,7 @@ FACTS_MAX = 200  # for one service
 LOCAL_DATA_PREFIX = (
     "the data in "  # begins the name of a fact about a server's data outside its service's disks
 )
+SERVED_FILES_PREFIX = "the files in "  # begins the name of a fact about what a web server serves
 CERTIFICATE_PREFIX = (
     "the certificate in "  # begins the name of a fact with the value "NOTICE_S EXPIRY_S KEY_FILE"
 )
@@ -148,7 +149,9 @@ class NodeFact(Struct, frozen=True, order=True, array_like=True):
     @property
     def must_match_owner(self) -> bool:
         """Whether a node is not ready if its value differs from that on the service's node."""
-        return self.kind is not FactKind.FILE or self.name.startswith(LOCAL_DATA_PREFIX)
+        return self.kind is not FactKind.FILE or self.name.startswith(
+            (LOCAL_DATA_PREFIX, SERVED_FILES_PREFIX)
+        )
 
 
 class ServiceResult(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -287,9 +287,13 @@ class Inspection:
         if not self.defer_if_mounted(path) and self.require_directory(parent := str(Path(path).parent)):
             self._require_writable(path if Path(path).exists() else parent, account)
 
+    def has_access(self, path: str, account: pwd.struct_passwd, mode: int) -> bool:
+        """Return whether a user has one permission for a file."""
+        return self.batch.look_up(_has_access, path, account, mode)
+
     def require_access(self, path: str, account: Account, mode: int) -> bool:
         """Check one permission of a user for an existing file."""
-        if account is None or self.batch.look_up(_has_access, path, account, mode):
+        if account is None or self.has_access(path, account, mode):
             return True
         self.report_fault(
             f'user "{account.pw_name}" cannot {_ACCESS_VERBS[mode]} {path}',
@@ -357,7 +361,7 @@ class Inspection:
     def require_data_to_follow(self, path: str) -> None:
         """Record that the service would serve other data here, unless a directory is shared, copied or disposable."""
         # Nodes below a prefix share the machine's files.
-        if not self.service.needs_data or self.batch.request.prefix or self._may_follow(path):
+        if not self.service.needs_data or self.batch.request.prefix or self.may_follow(path):
             return
         choices = (
             f"copy them with the resource: directory path={shlex.quote(path)}"
@@ -371,7 +375,7 @@ class Inspection:
             FindingKind.LOCAL_DATA,
         )
 
-    def _may_follow(self, path: str) -> bool:
+    def may_follow(self, path: str) -> bool:
         """Return whether a directory, or a part of it, is or may be the same on the service's next node."""
         resources = (*self.service.providers, *self.service.resources)
         if any(map(_may_mount_anything, resources)) or self.batch.find_cluster_mount(

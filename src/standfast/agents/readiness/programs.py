@@ -12,6 +12,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from standfast.agents.readiness.inspection import SYSTEM_DIRECTORIES, Account, Inspection, get_mount_point
+from standfast.agents.readiness.served_data import check_process_directories
 from standfast.conf.redact import redact_agent_output
 from standfast.linux.distribution import suggest_install
 from standfast.linux.programs import FULL_PATH, RunOptions, run_program
@@ -163,9 +164,12 @@ def check_command(check: Inspection) -> None:
     except ValueError as error:
         check.report_fault(f"{file} is not valid: {error}", "correct it")
     has_own_paths = text is None or not variables.keys().isdisjoint(("PATH", "LD_LIBRARY_PATH"))
-    require_command(check, shlex.split(check.get("command")), account, has_own_paths=has_own_paths)
+    require_command(check, words := shlex.split(check.get("command")), account, has_own_paths=has_own_paths)
     if directory := check.get("directory"):
         check.require_directory(directory)
+    if check.resource.type == "process":  # a job is also given the directories of others, as for a backup
+        values = (directory, *(word.rpartition("=")[2] for word in words[1:]), *variables.values())
+        check_process_directories(check, values, account)
 
 
 def check_external_agent(check: Inspection) -> None:

@@ -29,6 +29,7 @@ from standfast.agents.readiness.config_files import (
 )
 from standfast.agents.readiness.inspection import Inspection
 from standfast.agents.readiness.programs import require_installed, require_program, run_query
+from standfast.agents.readiness.served_data import check_application_bases, check_document_roots
 from standfast.agents.servers import named, tomcat
 from standfast.agents.servers.listen_addresses import choose_listen_hosts
 from standfast.agents.servers.nginx_conf import Directive, parse_directives
@@ -91,11 +92,13 @@ def check_apache(check: Inspection) -> None:
 
 
 def _check_apache_settings(check: Inspection, config: ConfigFiles, root: str, dump: str) -> None:
-    check.require_user("".join(find_values(dump, "User: name")))
+    account = check.require_user("".join(find_values(dump, "User: name")))
     check.require_group("".join(find_values(dump, "Group: name")))
     check.require_log_file("".join(find_values(dump, "Main ErrorLog:")))
     for directory in config.find_values("DocumentRoot"):
         _record_presence(check, directory)
+    served = config.find_values(r"DocumentRoot|Alias[ \t]++\S++")
+    check_document_roots(check, (str(Path(root, directory)) for directory in served), account)
     for text in config.texts.values():
         for host in re.split(r"(?im)^[ \t]*</?VirtualHost\b", text):
             certificates, keys = (
@@ -163,7 +166,7 @@ def _check_nginx_directives(check: Inspection, main: str, directives: Sequence[D
     """Check what nginx needs after parsing: accounts, logs, directories, shared memory zones and addresses."""
     values = " ".join(value for directive in directives for value in directive.values)
     zones = {"off", *re.findall(r"zone=([^\s:]+):", values)}
-    created = set[Path]()
+    created, served, account = set[Path](), [], None
     _read_nginx_certificates(check, directives)
     for directive in directives:
         if (
@@ -173,11 +176,14 @@ def _check_nginx_directives(check: Inspection, main: str, directives: Sequence[D
         ):
             continue
         if directive.name == "user" and not directive.within:
-            check.require_user(value)
+            account = check.require_user(value)
         elif directive.name in {"access_log", "error_log", "pid"}:
             check.require_log_file(value)
         elif directive.name == "root":
             _record_presence(check, value)
+            served.append(value)
+        elif directive.name == "alias":
+            served.append(value)
         elif _NGINX_DIRECTORY.fullmatch(directive.name) and value.startswith("/"):
             if Path(value).parent not in created and not value.startswith(("/run/", "/var/run/")):
                 check.require_directory(str(Path(value).parent))  # nginx creates only the last component
@@ -193,6 +199,7 @@ def _check_nginx_directives(check: Inspection, main: str, directives: Sequence[D
             check.require_port(port, address.strip("[]*") or _ALL_IPV4)
             with suppress(ValueError):  # a wildcard, a host name or a Unix socket
                 _require_local_address(check, address.strip("[]"))
+    check_document_roots(check, served, account)
 
 
 def _read_nginx_certificates(check: Inspection, directives: Sequence[Directive]) -> None:
@@ -417,11 +424,15 @@ def check_tomcat(check: Inspection) -> None:
         path = f"{java}/bin/java" if java else shutil.which("java", path=FULL_PATH) or "/usr/bin/java"
         require_program(check, path, account)
     try:
-        for connector in ElementTree.fromstring(os.fsencode(text)).iter("Connector"):
-            for host in choose_listen_hosts(connector.get("address", ""), check.addresses):
-                check.require_port(connector.get("port", ""), host)
+        server = ElementTree.fromstring(os.fsencode(text))
     except ElementTree.ParseError as error:
         check.report_fault(f"{main} is not valid: {error}", "correct it")
+        return
+    for connector in server.iter("Connector"):
+        for host in choose_listen_hosts(connector.get("address", ""), check.addresses):
+            check.require_port(connector.get("port", ""), host)
+    bases = (str(Path(base, element.get("appBase", "webapps"))) for element in server.iter("Host"))
+    check_application_bases(check, bases, account)
 
 
 def _find_directory(check: Inspection, *paths: str) -> str:

@@ -1,5 +1,6 @@
 """Builds the input of the readiness checker, and completes its results with what only the cluster knows. Pure."""
 
+import shlex
 from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec import Struct, json
@@ -16,7 +17,9 @@ from standfast.services.dependencies import iter_dependencies
 from standfast.wire.readiness import (
     FINDING_LENGTH_MAX,
     FINDINGS_MAX,
+    SERVED_FILES_PREFIX,
     FactKind,
+    FindingKind,
     Listener,
     NodeFact,
     Readiness,
@@ -144,13 +147,23 @@ def compare_with_owner(result: ServiceResult, owner: OwnerReport) -> Iterator[Re
     for fact in result.facts:
         if (value := expected.get((fact.kind, fact.name), fact.value)) == fact.value:
             continue
-        if fact.kind is FactKind.FILE:
+        kind = ""
+        if fact.kind is FactKind.FILE and fact.name.startswith(SERVED_FILES_PREFIX):
+            kind, path = FindingKind.LOCAL_DATA.value, fact.name.removeprefix(SERVED_FILES_PREFIX)
+            cause = f"{fact.name} differ from those on {owner.node}"
+            remedy = (
+                f"deploy the same files to each node; or copy them with the resource: directory path={shlex.quote(path)}; "
+                "or give the service the setting local_data=disposable"
+            )
+        elif fact.kind is FactKind.FILE:
             cause = f"{fact.name} is not on the service's disk, and differs from that on {owner.node}"
             remedy = f"use a copy of the data from {owner.node} on the service's disk"
         else:
             cause = f'{fact.kind} "{fact.name}" has the ID {fact.value}, but {value} on {owner.node}'
             remedy = f"change the ID to {value} with {fact.kind}mod"
-        yield ReadinessFinding(readiness=Readiness.NOT_READY, resource="", cause=cause, remedy=remedy)
+        yield ReadinessFinding(
+            readiness=Readiness.NOT_READY, resource="", cause=cause, remedy=remedy, kind=kind
+        )
 
 
 def add_findings(result: ServiceResult, findings: Iterable[ReadinessFinding]) -> ServiceResult:
