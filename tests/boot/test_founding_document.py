@@ -83,6 +83,8 @@ def test_third_node_is_added_to_the_running_cluster_and_deleted(site) -> None:
         "core", f"sed -i '/two_node/d' {CONF}; ccs -f {CONF} --incversion; standfast boot apply --full-stop"
     )
     site.await_service()
+    for name in site.nodes:  # corosync needs the address, and the boot server does not know the machine yet
+        site.run(name, f"echo {site.lab.get_node('vapp3').address} vapp3 >>/etc/hosts")
     site.run("vapp1", "ccs_tool addnode vapp3 -n 3 -f manual")
     assert "vapp3" in site.run("vapp2", "clustat")
     boot(site, "vapp3")
