@@ -54,7 +54,7 @@ RECIPES = {  # by page: a script for vapp1, a query, and what the answer contain
     "monitoring: alerts": (
         "standfast alert add webhook url=http://10.1.4.50:9000/ --yes",
         "systemctl is-active standfast-alerts; standfast alert list",
-        "webhook",
+        "10.1.4.50",
     ),
     "monitoring: Prometheus": (
         ON_ALL.format("systemctl enable --now standfast-metrics"),
@@ -79,7 +79,7 @@ RECIPES = {  # by page: a script for vapp1, a query, and what the answer contain
     ),
     "services": (
         "standfast service create vip --resource ip address=10.1.4.151/24 --yes; standfast service disable vip --yes",
-        "clustat -s vip",
+        "clustat | grep service:vip",
         "disabled",
     ),
 }

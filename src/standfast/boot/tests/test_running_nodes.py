@@ -207,6 +207,7 @@ def test_a_service_may_stop_with_its_only_node_unless_a_resource_objects() -> No
         {"service": name, "source": "a", "target": to}
         for name, to in (("db", None), ("log", None), ("web", "b"))
     ]
+    moves.append({"service": "copy:proxy@a", "source": "a", "target": None, "is_redundant": True})
     plan = json.encode({"moves": moves, "objections": [{"service": "db", "text": "the only copy"}]}).decode()
     command = build_start_command(
         json.decode(status("abc", managers="abc"), type=Status), ["a"], [f"Welcome\n{plan}\n", "?"], 60

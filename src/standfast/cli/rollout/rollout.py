@@ -163,8 +163,12 @@ def _build_rollout_request(
         key=lambda node: (primaries[node.name], node.local),
     )
     without = _parse_name_list_option(given, "--without", {node.name: node.name for node in members})
-    configured = (get_configured_name(service.name) for service in status.services or ())
-    services = {name.removeprefix("service:"): str(name) for name in configured}
+    services = {
+        name: configured
+        for service in status.services or ()
+        for configured in (str(get_configured_name(service.name)),)
+        for name in (service.name, configured, configured.removeprefix("service:"))
+    }
     unit = given.get("--before", "")
     nodes = tuple(node.name for node in members if (node.local if unit else node.name not in without))
     if not nodes:
@@ -179,9 +183,7 @@ def _build_rollout_request(
         reboot="--reboot" in given,
         unit=unit,
         without=without,
-        may_stop=_parse_name_list_option(
-            given, "--may-stop", {**services, **{name: name for name in services.values()}}
-        ),
+        may_stop=_parse_name_list_option(given, "--may-stop", services),
         limit_s=limit_s,
         settle_s=settle_s,
     )

@@ -36,7 +36,8 @@ def build_start_command(
     """
     stranded, objecting = set[str](), set[str]()
     for plan in map(parse_drain_plan, plans):
-        stranded.update(move.service for move in plan.moves if move.source and move.target is None)
+        stops = (move for move in plan.moves if move.source and move.target is None)
+        stranded.update(move.service for move in stops if not move.is_redundant)
         objecting.update(objection.service for objection in plan.objections)
     options = {
         "without": ",".join(
