@@ -60,6 +60,7 @@ install {folder}/Idle /usr/lib/ocf/resource.d/bench/
 sed 's|<actions>|&<action name="promote"/><action name="demote"/>|' {folder}/Idle >{folder}/Role
 install {folder}/Role /usr/lib/ocf/resource.d/bench/
 ln -sf {programs}/fence_lab /usr/sbin/
+ln -sf /bin/false /usr/bin/systemd-detect-virt  # the machine stands for a physical server
 hostname >/srv/web/index.html
 """
 

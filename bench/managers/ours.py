@@ -43,6 +43,9 @@ class Standfast:
             site.lab.operate_daemon(name, DaemonAction.START)
 
         drill_nodes(site.lab, site.names, bring_back)
+        report = site.first.run(("standfast", "doctor")).stdout
+        assert "power probe" in report, report
+        assert "not used for" not in report, report
         return True
 
     def delay_fencing(self, site: Site, seconds: int) -> None:
