@@ -244,7 +244,13 @@ def test_a_second_server_has_all_that_the_first_one_has(core) -> None:
             "cd /var/lib/standfast/boot; mkdir -p machines; echo secret >machines/vapp2; rm admissions/vapp2"
         )
         assert core.run("sh", "-ec", admit).returncode == 0
+        # Each server has missed a change of one node's files.
+        kept = "mkdir -p /var/lib/standfast/boot/kept; cd /var/lib/standfast/boot/kept; "
+        store = kept + "echo new >{0}; echo old >{1}; touch -d '-1 hour' {1}"
+        assert core.run("sh", "-ec", store.format("vapp1", "vapp2")).returncode == 0
+        assert core.from_client("sh", "-ec", store.format("vapp2", "vapp1")).returncode == 0
         assert core.from_client(sys.executable, "-c", FOLLOW).returncode == 0
+        assert core.from_client("sh", "-ec", kept + "cat vapp1 vapp2").stdout == "new\nnew\n"
         assert core.from_client("test", "-s", "/srv/www/identity/vapp2").returncode == 0
         assert core.from_client("cat", "/etc/cluster/image.d/users.sh").stdout == "useradd shop"
         check_promotion(core)

@@ -56,6 +56,13 @@ RECIPES = {  # by page: a script for vapp1, a query, and what the answer contain
         "systemctl is-active standfast-alerts; standfast alert list",
         "10.1.4.50",
     ),
+    "monitoring: acknowledgement": (
+        """standfast service create held --resource ip address=10.1.4.152/24 --yes --wait
+        standfast service freeze held --yes
+        standfast problem acknowledge frozen:service:held --for 3d --reason ticket-17""",
+        "standfast problem list",
+        "ticket-17",
+    ),
     "monitoring: Prometheus": (
         ON_ALL.format("systemctl enable --now standfast-metrics"),
         "systemctl is-active standfast-metrics",
@@ -77,6 +84,14 @@ RECIPES = {  # by page: a script for vapp1, a query, and what the answer contain
         "cat /etc/cluster/agents.env",
         "SITE=a",
     ),
+    "security: a hidden file and a link": (
+        ON_ALL.format(
+            "mkdir /etc/cluster/.ssh; echo key >/etc/cluster/.ssh/id; ln -s .ssh /etc/cluster/keys"
+        ),
+        "cat /etc/cluster/keys/id",
+        "key",
+    ),
+    "security: groups": ("true", "standfast doctor || true", "members of standfast have full control"),
     "services": (
         "standfast service create vip --resource ip address=10.1.4.151/24 --yes; standfast service disable vip --yes",
         "clustat | grep service:vip",
@@ -127,6 +142,10 @@ def test_recipe_holds_after_all_nodes_have_rebooted(rebooted, recipe) -> None:
             "standfast boot apply",
         ),
         ("cluster rollout --reboot -- apt-get --yes upgrade", "standfast boot image build"),
+        (
+            "-V; echo secret >/root/bmc; standfast fence device set ipmi passwd_file=/root/bmc --yes",
+            "/etc/cluster",
+        ),
         ("console --enable", "run the console on the boot server"),
     ],
 )
@@ -135,7 +154,16 @@ def test_command_that_does_not_apply_names_the_boot_server(rebooted, command, re
     assert (result.returncode, remedy in result.stderr) == (1, True), result
 
 
+@pytest.mark.parametrize(
+    "command", ["alert list", "alert add webhook url=http://10.1.4.50/", "cluster stop --yes"]
+)
+def test_command_for_a_node_says_so_on_the_boot_server(rebooted, command) -> None:
+    result = rebooted.attempt("core", f"standfast {command}")
+    assert (result.returncode, "standfast boot node login NODE" in result.stderr) == (1, True), result
+
+
 def test_node_stops_and_starts_the_others(rebooted) -> None:
+    rebooted.run("vapp1", "standfast service unfreeze held --yes")
     rebooted.run(
         "vapp1",
         "standfast node stop vapp3 --yes; standfast cluster stop --yes; standfast cluster start --yes",

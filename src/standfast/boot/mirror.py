@@ -9,6 +9,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from standfast.boot.cluster_conf_nodes import get_cluster_key_path, read_configuration
+from standfast.boot.identity.identities import list_shared_device_files
 from standfast.boot.identity.ssh_keys import ensure_key_pair
 from standfast.boot.image.store import LAST_NUMBER
 from standfast.boot.loader_programs import LOADER_NAMES
@@ -21,6 +22,7 @@ from standfast.boot.settings_store import create_site, load_site, lock_directory
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import Site
 from standfast.boot.site.settings_file import parse_settings
+from standfast.conf.load import load
 from standfast.errors import StandfastError
 from standfast.linux.file_replacement import replace_file_durably
 from standfast.linux.files import read_file
@@ -40,7 +42,7 @@ OWN = (
     "kept",
     "sealed",
 )
-"""Files in the state directory that are not copied between servers."""
+"""Files in the state directory that each server writes itself."""
 
 
 def pull_from_primary(paths: BootPaths, first: str, interface: str, address: str) -> Site:
@@ -54,6 +56,9 @@ def pull_from_primary(paths: BootPaths, first: str, interface: str, address: str
     filters = (f"--include=/{cache}/{LAST_NUMBER}", *(f"--exclude=/{name}" for name in (*own, f"{cache}/*")))
     with lock_directory(paths.state_dir):
         _rsync_from_primary(paths, first, f"{paths.state_dir}/", filters)
+        # Each server receives the nodes' files itself, and either may have missed a change.
+        newer = ("--update", f"--include=/{Path(paths.kept_files_dir).name}/***", "--exclude=*")
+        _rsync_from_primary(paths, first, f"{paths.state_dir}/", newer)
     for directory in (paths.additions, paths.overlays):
         _rsync_from_primary(paths, first, f"{directory}/", ())
     scripts = Path(paths.image_scripts)  # may be missing there
@@ -61,10 +66,10 @@ def pull_from_primary(paths: BootPaths, first: str, interface: str, address: str
     adopt_primary_cluster_conf(paths, _fetch_optional_file(paths, first, paths.cluster_conf))
     adopt_primary_decisions(paths, _fetch_optional_file(paths, first, paths.decisions))
     configuration = read_configuration(paths)
-    if configuration:
-        _rsync_from_primary(
-            paths, first, str(get_cluster_key_path(paths, configuration)), ("--ignore-missing-args",)
-        )
+    if cluster := load(paths.cluster_conf, configuration.encode()).cluster if configuration else None:
+        secrets = (f"{paths.prefix}/{name}" for name in list_shared_device_files(cluster))
+        for file in (str(get_cluster_key_path(paths, configuration)), *secrets):
+            _rsync_from_primary(paths, first, file, ("--ignore-missing-args",))
     for directory in (f"{theirs.www}/img/", f"{theirs.tftp}/img/", f"{theirs.nfs}/"):
         _rsync_from_primary(paths, first, directory, ("--hard-links", "--exclude=/.new-*"))
     loaders = (*(f"--include=/{name}" for name in (f"{GRUB}/", *LOADER_NAMES)), "--exclude=*")

@@ -4,6 +4,7 @@ Pure.
 """
 
 from standfast.conf.instances import get_configured_name
+from standfast.wire.bans import list_bans
 from standfast.wire.control.protocol import Moves, NodeStatus, Status
 from standfast.wire.control.rollout import Rollout, RolloutPhase
 
@@ -39,7 +40,8 @@ def find_interrupted_service(status: Status, name: str, plan: Moves) -> str:
     for move in plan.moves:
         if move.source and move.target is None and not move.is_redundant:
             service = get_configured_name(move.service)
-            if others := sorted(permitted.get(service, unavailable) - {name}):
+            banned = {ban.node for ban in list_bans(status.attributes) if ban.service == service}
+            if others := sorted((permitted.get(service, unavailable) | banned) - {name}):
                 return (
                     f"{name} is the last node that can run {service}, because {', '.join(others)} cannot now"
                 )

@@ -1,5 +1,6 @@
 """The boot server's copies of the files that its nodes keep (wire/kept_files.py), which they get back at boot."""
 
+from collections.abc import Iterator
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -12,6 +13,7 @@ from standfast.linux.file_replacement import replace_file_durably
 from standfast.linux.files import read_file
 from standfast.wire.checksum import encode_with_checksum, verify_checksum
 from standfast.wire.kept_files import SETTINGS, Keeping, KeptFile, NodeFileReport
+from standfast.wire.steps.node_steps import ALERTS_FILE
 
 REPORT_BYTES_MAX = 2 * BYTES_MAX
 
@@ -42,3 +44,17 @@ def list_kept_files(paths: BootPaths, site: Site, node: str) -> tuple[KeptFile, 
     reports = (read_file_report(paths, other.name) for other in site.nodes)
     files = next((report.files for report in reports if report is not None), ())
     return tuple(file for file in files if classify_file(file.path) is Keeping.SHARED)
+
+
+def describe_differing_alerts(paths: BootPaths, site: Site) -> Iterator[str]:
+    """Yield a problem if the nodes' alert settings differ, as after a boot that has missed a change. Raises OSError."""
+    nodes: dict[bytes, list[str]] = {}
+    for node in site.nodes:
+        if report := read_file_report(paths, node.name):
+            text = b"".join(file.data for file in report.files if file.path == ALERTS_FILE)
+            nodes.setdefault(text, []).append(node.name)
+    if len(nodes) > 1:
+        yield (
+            f"The alert settings of {' differ from those of '.join(map(', '.join, nodes.values()))}. On a node with "
+            "the right ones, run: standfast alert sync"
+        )

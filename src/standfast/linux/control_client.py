@@ -163,10 +163,7 @@ def _make_connection_error(error: OSError, socket_path: str) -> UnreachableError
         )
     pid = _find_daemon_pid(socket_path)
     if pid is None and _is_boot_server(socket_path):
-        what = "this machine is a boot server, not a cluster node"
-        program = os.path.basename(sys.argv[0])  # noqa: PTH119 - pathlib would slow down clustat
-        remedy = f"run the command on a node: standfast boot node login NODE -- {program} ..."
-        return BootServerError(what, remedy=remedy, code="daemon-down")
+        return _make_boot_server_error()
     what, remedy = (
         ("the daemon is not running", START_NODE_REMEDY)
         if pid is None
@@ -176,6 +173,20 @@ def _make_connection_error(error: OSError, socket_path: str) -> UnreachableError
         )
     )
     return UnreachableError(f"{where}: {what}", remedy=remedy, code="daemon-down", brief=f"{what}; {remedy}")
+
+
+def refuse_on_boot_server(socket_path: str) -> None:
+    """Raise BootServerError if the machine with this control socket is a boot server, and not a cluster node."""
+    if _is_boot_server(socket_path):
+        raise _make_boot_server_error()
+
+
+def _make_boot_server_error() -> BootServerError:
+    program = os.path.basename(sys.argv[0])  # noqa: PTH119 - pathlib would slow down clustat
+    remedy = f"run the command on a node: standfast boot node login NODE -- {program} ..."
+    return BootServerError(
+        "this machine is a boot server, not a cluster node", remedy=remedy, code="daemon-down"
+    )
 
 
 def _is_boot_server(socket_path: str) -> bool:

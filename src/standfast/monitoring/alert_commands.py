@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -14,18 +15,22 @@ from standfast.cli.cluster.operation import OPERATION_OPTIONS, CommandRun, run_c
 from standfast.command_line.declaration import JSON, Argument, Command, Invocation, Option, UsageError
 from standfast.decoding import UnreadableError, from_json
 from standfast.errors import StandfastError
+from standfast.linux.control_client import refuse_on_boot_server
+from standfast.linux.diskless_node import are_settings_stored
 from standfast.linux.programs import query_program
+from standfast.linux.waiting import wait_until
 from standfast.operations.cluster import preflight
 from standfast.operations.cluster.context import describe_action
 from standfast.operations.cluster.transport import NodeAccess
 from standfast.text import replace_unprintable
-from standfast.wire.paths import PREFIX_VARIABLE
+from standfast.wire.paths import PREFIX_VARIABLE, paths_under
 from standfast.wire.steps.node_steps import ALERTS_FILE, InstallAlerts
 
 PROGRAM = "standfast alert"
 _KIND = Argument("<mail|webhook>", key="kind")
 JOURNAL_LINES_MAX = 5000
 JOURNAL_S_MAX = 30.0
+STORE_S_MAX = 5.0  # for a boot server to confirm the change
 LOG_VALUE_BYTES_MAX = 48 * 1024  # journald splits a longer line
 _LOG_VALUE = r'"(?:[^"\\]|\\.)*"|[^"\s]+'
 _DELIVERY = re.compile(
@@ -112,6 +117,7 @@ def _sync_receivers(args: Invocation) -> int:
 
 @Command(f"{PROGRAM} list", Option("--sent", "List the alerts that this node has delivered"), JSON)
 def _list_receivers(args: Invocation) -> int:
+    refuse_on_boot_server(paths_under(args.environ.get(PREFIX_VARIABLE, "")).control_socket)
     receivers = _describe_receivers(args, _read_text(args))
     if args.sent:
         return _list_deliveries(args)
@@ -204,4 +210,11 @@ def _install_alerts(operation: CommandRun, edit: Callable[[str], str]) -> str:
     consequence = "overwrites the other nodes' alert settings" if replaces is None else ""
     if operation.approve(describe_action(f"{action} standfast-alerts on", outdated), consequence):
         install_on_nodes(access, outdated, InstallAlerts(new, replaces))
+        if not wait_until(
+            partial(are_settings_stored, args.environ.get(PREFIX_VARIABLE, "")), STORE_S_MAX, 0.1
+        ):
+            operation.warn(
+                "the alerts exist only in RAM on this diskless node: no boot server has confirmed storing them; "
+                "run on the boot server: standfast boot check"
+            )
     return "All nodes send alerts; test them with: standfast alert test" if new else "No node sends alerts"

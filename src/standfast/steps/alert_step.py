@@ -24,7 +24,7 @@ def install_alerts(paths: NodePaths, step: InstallAlerts) -> bool:
             code="step-failed",
         )
     changed = current != step.text
-    if changed and is_from_boot_server(path):
+    if changed and is_from_boot_server(paths.prefix, ALERTS_FILE):
         remedy = "edit it in the overlay on the boot server, and run there: standfast boot apply"
         refuse_if_diskless(paths.prefix, f"a change of {path}", remedy)
     if manager is not None:

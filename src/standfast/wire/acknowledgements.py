@@ -12,6 +12,7 @@ from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute
 from standfast.wire.health import Acknowledgement, Problem, ProblemKind
 
 ACKNOWLEDGED_PREFIX = "#acknowledged:"
+ACCEPTED_FILE_PREFIX = "#accepted-file:"
 BYTES_MAX = 4096
 UNTIL_S_MAX = 10**11  # a later time cannot be displayed
 

@@ -5,6 +5,7 @@ caches, and records that would be dangerous when outdated are discarded. A test 
 """
 
 from enum import StrEnum
+from zlib import crc32
 
 from msgspec import Struct
 
@@ -28,6 +29,7 @@ NODE_SETTINGS = "etc/default/standfast"
 KEPT_FILES: tuple[tuple[str, Keeping], ...] = (
     # cluster.conf and the operators' decisions have their own exchange with the boot server (boot_receipt.py).
     ("etc/cluster/cluster.conf*", Keeping.GENERATED),
+    ("etc/cluster/.cluster.conf*", Keeping.GENERATED),
     ("etc/cluster/authkey*", Keeping.GENERATED),
     ("etc/cluster/boot-server.*", Keeping.GENERATED),
     ("etc/cluster/overlay-removed", Keeping.GENERATED),
@@ -93,6 +95,11 @@ KEPT_FILES: tuple[tuple[str, Keeping], ...] = (
 SETTINGS = frozenset({Keeping.STORED, Keeping.SHARED})
 
 
+def compute_server_mtime(path: str) -> int:
+    """Return the modification time that marks a file as the boot server's. A copy under another name lacks the mark."""
+    return 2 + crc32(path.encode(errors="surrogateescape")) % 1_000_000
+
+
 class KeptFile(Struct, frozen=True, omit_defaults=True):
     """A file that a boot server stores for a node. `link` is the target of a symbolic link."""
 
@@ -108,6 +115,6 @@ class NodeFileReport(Struct, frozen=True, kw_only=True):
     """What a diskless node tells its boot server about its files."""
 
     files: tuple[KeptFile, ...] = ()
-    unstored: tuple[str, ...] = ()  # changed on the node, but they belong in the overlay or are too large
+    unstored: tuple[str, ...] = ()  # changed on the node, but they belong in the overlay or cannot be stored
     has_met_peer: bool = False  # as one of two nodes, it has met or fenced the other since it booted
     has_secret: bool = False  # its identity is encrypted with a secret instead of serial numbers

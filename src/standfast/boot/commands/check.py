@@ -27,6 +27,7 @@ from standfast.boot.image.store import ImageStore, find_damaged_files
 from standfast.boot.mirror import read_mirror_lag_s
 from standfast.boot.node_ssh import ANSWER_S_MAX
 from standfast.boot.observation import observe_site
+from standfast.boot.saved_files import describe_differing_alerts
 from standfast.boot.server import boot_checks
 from standfast.boot.server.boot_overview import (
     compute_boot_time_spread_s,
@@ -55,6 +56,7 @@ def main(args: Invocation, paths: BootPaths) -> int:
         *find_full_disks(paths, site),
         *list_cluster_problems(seen),
         *describe_exposed_nodes(paths, site),
+        *describe_differing_alerts(paths, site),
         *list_node_problems(summarize_nodes(site, seen)),
     )
     args.out.writelines(f"{problem}\n" for problem in present)  # first, because the next step can fail

@@ -27,12 +27,12 @@ from standfast.linux.files import read_file
 from standfast.node.directory_events import open_directory_events, read_directory_events, watch_directory
 from standfast.node.files.boot_and_epoch import read_boot_id
 from standfast.node.files.cluster_conf import parse_config_version
+from standfast.text import replace_unprintable
 from standfast.wire.boot_receipt import (
     DECISIONS_OFFER_NAME,
     DECISIONS_RECEIPT_PATH,
     FILES_RECEIPT_PATH,
     OFFER_NAME,
-    RACE_RECEIPT_PATH,
     RECEIPT_PATH,
     make_receipt,
 )
@@ -63,7 +63,7 @@ class _FileReporter:
             self._versions = versions, unstored
             self._report = NodeFileReport(
                 files=tuple(files[path] for path in sorted(files)),
-                unstored=tuple(sorted({*unstored, *written} - files.keys())),
+                unstored=tuple(map(replace_unprintable, sorted({*unstored, *written} - files.keys()))),
                 has_met_peer=history is not None and history.settled_boot == read_boot_id(""),
                 has_secret=Path(self._prefix or "/", SECRET_MARK).exists(),
             )
@@ -90,26 +90,28 @@ def main(args: Invocation, paths: BootPaths) -> int:
             watch_directory(events, directory)
     reporter, sent, sent_s, received = _FileReporter(paths.prefix), None, 0.0, b""
     pending: dict[bytes, Path] = {}  # the awaited receipts, and the file for each
+    unjudged: NodeFileReport | None = None  # the report whose race history awaits an answer
     while True:
         document, decisions = _read_current_config(versions), _read_offered_decisions(versions)
         kept = reporter.build_report() if (root / FILES_RECEIPT_PATH).exists() else None
-        is_overdue = bool(pending) and time.monotonic() > sent_s + RESEND_S
+        is_overdue = bool(pending or unjudged) and time.monotonic() > sent_s + RESEND_S
         if document and (is_overdue or (document, decisions, kept) != sent):
             line = {"version": parse_config_version(document) or 0, "text": document.decode(errors="replace")}
             optional = {name: part for name, part in (("decisions", decisions), ("kept", kept)) if part}
             args.out.write(json.encode(line | optional).decode() + "\n")
             args.out.flush()
             sent, sent_s, received = (document, decisions, kept), time.monotonic(), b""
-            pending = {make_receipt(document): root / RECEIPT_PATH}
+            pending, unjudged = {make_receipt(document): root / RECEIPT_PATH}, kept
             if decisions:
                 pending[make_decisions_receipt(decisions.records)] = root / DECISIONS_RECEIPT_PATH
             if kept:
                 pending[diskless_node.make_files_receipt(kept.files)] = root / FILES_RECEIPT_PATH
-                pending[diskless_node.make_race_receipt(kept.files)] = root / RACE_RECEIPT_PATH
             # A receipt marks a node as diskless, so only its boot may create the file.
             pending = {receipt: file for receipt, file in pending.items() if file.exists()}
         for receipt in [receipt for receipt in pending if receipt in received]:
             replace_file(pending.pop(receipt), receipt)
+        if unjudged and diskless_node.record_race_answer(paths.prefix, unjudged.files, received):
+            unjudged = None
         ready, _unused, _none = select.select((events, sys.stdin), (), (), SCAN_S)
         if sys.stdin in ready:
             if not (data := os.read(sys.stdin.fileno(), 4096)):

@@ -6,6 +6,7 @@ from msgspec import json
 
 from standfast.boot.identity.admission import describe_exposed_nodes
 from standfast.boot.observation import observe_site
+from standfast.boot.saved_files import describe_differing_alerts
 from standfast.boot.server.boot_overview import (
     BootCondition,
     BootStatus,
@@ -45,6 +46,7 @@ def main(args: Invocation, paths: BootPaths) -> int:
             *find_full_disks(paths, site),
             *list_cluster_problems(seen),
             *describe_exposed_nodes(paths, site),
+            *describe_differing_alerts(paths, site),
         ),
     )
     if args.json:

@@ -11,6 +11,7 @@ from msgspec import Struct
 from standfast.boot.identity import contents
 from standfast.boot.identity.admission import read_machine_secret
 from standfast.boot.identity.overlay import (
+    find_path_conflicts,
     merge_overlay,
     read_applied_overlay,
     read_overlay_files,
@@ -28,6 +29,7 @@ from standfast.boot.saved_files import list_kept_files, read_file_report
 from standfast.boot.served.served_texts import IDENTITIES
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site
+from standfast.conf.fencing.device_files import list_device_files
 from standfast.conf.host_names import list_host_names
 from standfast.conf.load import load
 from standfast.conf.messaging import KEYFILE_DEFAULT
@@ -127,14 +129,14 @@ def read_shared_contents(paths: BootPaths, site: Site, conf_path: str = "") -> c
     )
 
 
+def list_shared_device_files(cluster: Cluster) -> list[str]:
+    """Return the files in /etc/cluster that a fence device names, such as its password, relative to the root."""
+    names = sorted(path.removeprefix("/") for path in list_device_files(cluster))
+    return [name for name in names if is_site_path(name) and classify_file(name) is Keeping.SHARED]
+
+
 def _read_device_files(paths: BootPaths, cluster: Cluster) -> dict[str, contents.OverlayFile]:
-    """Return this server's files in /etc/cluster that a fence device names, such as its password."""
-    steps = (step for node in cluster.nodes for method in node.methods for step in method.steps)
-    names = {
-        value.removeprefix("/") for step in steps for _, value in step.arguments if value.startswith("/")
-    }
-    shared = (name for name in sorted(names) if is_site_path(name) and classify_file(name) is Keeping.SHARED)
-    files = {name: Path(paths.prefix or "/", name) for name in shared}
+    files = {name: Path(paths.prefix or "/", name) for name in list_shared_device_files(cluster)}
     return {
         name: contents.OverlayFile(read_file(file), stat.S_IMODE(file.stat().st_mode))
         for name, file in files.items()
@@ -164,8 +166,10 @@ def collect_node_files(
     overlay = read_applied_overlay(paths, site, node) if overlay is None else overlay
     generated = contents.generate_node_files(site, node, shared, ensure_host_keys(paths, node.name))
     replaced = {*generated, *overlay} - ({NODE_SETTINGS} - overlay.keys())
-    kept = [file for file in list_kept_files(paths, site, node.name) if file.path not in replaced]
     files = shared.device_files | generated
+    own = {file.path: file for file in list_kept_files(paths, site, node.name) if file.path not in replaced}
+    conflicts = find_path_conflicts({*files, *overlay, *own})
+    kept = [file for path, file in own.items() if path not in conflicts]
     for file in kept:
         files[file.path] = contents.OverlayFile(
             file.data, file.mode, file.uid, file.gid, file.link, is_kept=True
@@ -181,8 +185,11 @@ def list_unstored_files(paths: BootPaths, site: Site, node: BootNode) -> list[st
     if (report := read_file_report(paths, node.name)) is None:
         return []
     overlay = read_applied_overlay(paths, site, node)
+    conflicts = find_path_conflicts({*overlay, *(file.path for file in report.files)})
     replaced = (
-        file.path for file in report.files if file.path in overlay and overlay[file.path].data != file.data
+        file.path
+        for file in report.files
+        if file.path in conflicts or (file.path in overlay and overlay[file.path].data != file.data)
     )
     return sorted((*replaced, *report.unstored))
 

@@ -6,7 +6,7 @@ file of that name away, the image's, too.
 
 import os
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from pathlib import Path, PurePosixPath
 from string import Template
 
@@ -95,11 +95,16 @@ def find_ineffective_overlays(paths: BootPaths, site: Site) -> Iterator[str]:
             yield f"systemd-networkd cannot read {path}; change its mode to 644, then run: standfast boot apply"
 
 
+def find_path_conflicts(paths: Set[str]) -> set[str]:
+    """Return the paths that cannot all be files, because one is a directory of another."""
+    pairs = ((path, str(parent)) for path in paths for parent in PurePosixPath(path).parents)
+    return {path for pair in pairs if pair[1] in paths for path in pair}
+
+
 def merge_overlay(files: dict[str, OverlayFile], own: dict[str, OverlayFile]) -> dict[str, OverlayFile]:
     """Return the node's files with the administrator's over them. Raises ConfError where one would replace a directory."""
     together = files | own
-    directories = {str(directory) for path in together for directory in PurePosixPath(path).parents}
-    for path in sorted(directories.intersection(together)):
+    for path in sorted(find_path_conflicts(together.keys())):
         raise _make_overlay_error(
             f"an overlay has a file /{path}, which is a directory on the node; remove or rename it"
         )

@@ -16,6 +16,7 @@ from standfast.boot.identity.contents import OverlayFile
 from standfast.boot.program_call import call_checked
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site_key import OPENSSL, sign
+from standfast.wire.kept_files import compute_server_mtime
 
 # Serial numbers are a weak secret, so each guess must be expensive.
 CIPHER = ("-aes-256-ctr", "-pbkdf2", "-iter", "100000", "-md", "sha512")
@@ -64,7 +65,7 @@ def _build_tar(files: Mapping[str, OverlayFile]) -> bytes:
             member = tarfile.TarInfo(path)
             member.mode, member.size = file.mode, len(file.data)
             member.uid, member.gid = file.uid, file.gid
-            member.mtime = int(file.is_kept)  # the node reports every file whose time is not 0
+            member.mtime = 1 if file.is_kept else compute_server_mtime(path)
             if file.link:
                 member.type, member.linkname = tarfile.SYMTYPE, file.link
             archive.addfile(member, io.BytesIO(file.data))

@@ -14,6 +14,8 @@ printf '127.0.0.1 localhost\n::1 localhost\n' >"$root"/etc/hosts
 find "$root"/var/cache/debconf -type f ! -name 'config.dat' ! -name 'templates.dat' -delete
 # A server may lack the permission to create its log file, so the files are only emptied.
 find "$root"/var/log -type f -exec truncate --size=0 {} +
+# The groups of the operators and of applications, as Standfast's package creates them.
+for group in standfast standfast-services standfast-locks; do chroot "$root" groupadd --force --system "$group"; done
 
 # Debian enables every server that it installs, but only the cluster may start one. Units of early boot (LVM,
 # multipath), timers and Unix sockets stay enabled: they are not servers that a client can reach.

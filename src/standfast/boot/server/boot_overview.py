@@ -63,7 +63,7 @@ _REMEDIES = {  # {name} stands for the first of the nodes
     "standfast boot node login {name} -- standfast node start",
     BootCondition.NO_QUORUM: "Without quorum: {list}. To see which nodes are missing: "
     "standfast boot node login {name} -- standfast status",
-    BootCondition.UNREACHABLE: "Running, but not answering over SSH: {list}. They may run services, so do not "
+    BootCondition.UNREACHABLE: "Not answering over SSH: {list}. They may run services, so do not "
     "reset them; to see why: standfast boot node console {name}",
 }
 

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from standfast.boot import rollout_rules
 from standfast.command_line.dispatch import dispatch_command
+from standfast.wire.bans import Ban, build_ban_write
 from standfast.wire.control.protocol import Move, Moves, NodeStatus, ServiceStatus, Status
 from standfast.wire.control.readiness import ServiceReadiness
 from standfast.wire.control.rollout import Rollout, RolloutOrder, RolloutPhase
@@ -46,6 +47,12 @@ LAST_NODE = "a is the last node that can run service:web, because b cannot now"
 def test_service_stops_for_a_reboot_only_if_no_other_node_may_ever_run_it(readiness, move, expected) -> None:
     status = replace(STATUS, readiness=readiness)
     assert rollout_rules.find_interrupted_service(status, "a", Moves((move,))) == expected
+
+
+def test_service_does_not_stop_for_a_reboot_because_of_a_ban() -> None:
+    readiness, ban = ServiceReadiness(service=WEB.name, ready=("a",)), build_ban_write(Ban(WEB.name, "b", 0))
+    status = replace(STATUS, readiness=(readiness,), attributes=(ban,))
+    assert rollout_rules.find_interrupted_service(status, "a", Moves((STRANDED,))) == LAST_NODE
 
 
 def test_last_node_is_not_rebooted_directly_unless_it_is_the_only_one() -> None:

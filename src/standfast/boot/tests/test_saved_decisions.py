@@ -42,12 +42,13 @@ def paths(tmp_path):
 
 def test_copy_says_nothing_about_nodes_or_data() -> None:
     kinds = (durable_store.REPLICATION, durable_store.UNVERIFIED, durable_store.ABSENT, durable_store.NODE)
-    names = ("a master-db", "a pgsql-data-status", " #replacement:db", "a #ban:service:web", "a #maintenance")
+    decisions = ["a #ban:service:web", "a #maintenance", " #acknowledged:1f", " #accepted-file:2e"]
+    names = ("a master-db", "a pgsql-data-status", " #replacement:db", *decisions)
     store = (
         *(StoredRecord(kind, "a", permanent="1") for kind in kinds),
         *(StoredRecord(ATTRIBUTE, name, permanent="=1") for name in names),
     )
-    assert [record.name for record in select_boot_records(store)] == ["a #ban:service:web", "a #maintenance"]
+    assert [record.name for record in select_boot_records(store)] == decisions
 
 
 def test_drills_are_kept_together_with_the_evidence_against_devices() -> None:

@@ -16,13 +16,13 @@ from standfast.conf.instances import get_configured_name, make_copy_name
 from standfast.ids import NodeId, ServiceName
 from standfast.services.scheduler.placement import PlacementContext, make_constraints
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState
+from standfast.wire.acknowledgements import ACCEPTED_FILE_PREFIX
 from standfast.wire.attributes import CLUSTER, NodeAttribute
 from standfast.wire.control.readiness import Certificate, FileDifference, NodeFinding, ServiceReadiness
 from standfast.wire.health import Place, Problem, ProblemKind, Remedy, RemedyOperation, Severity
 from standfast.wire.node_maintenance import MAINTENANCE_ATTRIBUTE
 from standfast.wire.readiness import CERTIFICATE_PREFIX, FindingKind, NodeFact, Readiness, ServiceResult
 
-ACCEPTED_FILE_PREFIX = "#accepted-file:"
 _DAY_S = 86400
 
 

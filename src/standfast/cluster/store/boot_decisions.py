@@ -22,6 +22,7 @@ from standfast.cluster.store.durable_store import (
     StoredRecord,
 )
 from standfast.decoding import from_json
+from standfast.wire.acknowledgements import ACCEPTED_FILE_PREFIX, ACKNOWLEDGED_PREFIX
 from standfast.wire.bans import BAN_PREFIX
 from standfast.wire.boot_receipt import make_receipt
 from standfast.wire.checksum import verify_checksum
@@ -65,5 +66,8 @@ def decode_boot_decisions(data: bytes) -> BootDecisions:
 def _is_operator_decision(record: StoredRecord) -> bool:
     if record.kind == ATTRIBUTE:  # agents may use any other attribute to describe their data
         name = record.name.rpartition(" ")[2]
-        return name.startswith(BAN_PREFIX) or name == MAINTENANCE_ATTRIBUTE
+        return (
+            name.startswith((BAN_PREFIX, ACKNOWLEDGED_PREFIX, ACCEPTED_FILE_PREFIX))
+            or name == MAINTENANCE_ATTRIBUTE
+        )
     return record.kind in BOOT_KINDS

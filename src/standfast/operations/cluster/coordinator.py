@@ -9,6 +9,7 @@ from standfast.conf.model import Cluster
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import BYTES_MAX
 from standfast.errors import ConfError
+from standfast.linux.control_client import refuse_on_boot_server
 from standfast.operations.config.active import get_node_paths, read_config
 from standfast.operations.config.change import ChangeConfig, ConfigChange, Edit
 from standfast.operations.operation import Context
@@ -62,7 +63,8 @@ class LocalCoordinator:
         return True
 
     def read_cluster(self) -> Cluster:
-        """Return this machine's cluster.conf. Raises ConfError."""
+        """Return this machine's cluster.conf. Raises StandfastError."""
+        refuse_on_boot_server(get_node_paths(self._context).control_socket)
         try:
             return load_cluster(self._conf, read_file(self._conf, BYTES_MAX))
         except OSError as error:

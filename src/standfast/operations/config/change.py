@@ -26,10 +26,12 @@ from standfast.conf.edit.diff import diff_configurations
 from standfast.conf.edit.refusals import make_edit_error
 from standfast.conf.edit.versions import check_editable, set_config_version
 from standfast.conf.edit.watchdog_edits import derive_watchdog_timers
+from standfast.conf.fencing.device_files import list_device_files
 from standfast.conf.fencing.fence_devices import needs_fence_methods
-from standfast.conf.load import LoadedConfig, load_document
+from standfast.conf.load import LoadedConfig, load, load_document
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import parse
+from standfast.linux.diskless_node import is_diskless, list_unstored_device_files
 from standfast.linux.waiting import pause
 from standfast.messages.configured_overrides import list_new_overrides
 from standfast.messages.overrides import Override
@@ -57,6 +59,7 @@ from standfast.wire.accepted_loss import Loss
 from standfast.wire.control.config import GetPlan, Updated
 from standfast.wire.control.config_plan import Plan, ServicePlan
 from standfast.wire.control.protocol import GetStatus
+from standfast.wire.paths import PREFIX_VARIABLE
 
 RETRY_S_MAX = 300.0  # how long to repeat an edit that loses against other changes
 UNKNOWN_OUTCOME = "the change is applied completely or not at all; it is safe to repeat the command"
@@ -245,6 +248,7 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
             change = self.validate(context, read_config(context, for_edit=not self.overwrites_local_edits))
             if not change.changed:
                 return change
+            _refuse_unstored_device_files(context.environ.get(PREFIX_VARIABLE, ""), change)
             answer = context.ask(GetPlan(change.text), timeout_s=ANSWER_S_MAX)
             if not isinstance(answer, Plan):
                 _require_outdated(Rejected(answer))
@@ -257,6 +261,18 @@ class ChangeConfig(Struct, frozen=True, kw_only=True):
                 require_force(plan.losses, force=self.force)
                 return replace(change, plan=plan)
             _pause_before_retry(deadline)
+
+
+def _refuse_unstored_device_files(prefix: str, change: ConfigChange) -> None:
+    """Raise ConfError if the change gives a fence device a file that this diskless node would lose at its next boot."""
+    if is_diskless(prefix):
+        clusters = (load(CONF_NAME, text.encode()).cluster for text in (change.base, change.text))
+        old, new = (list_device_files(cluster) if cluster else set() for cluster in clusters)
+        if files := list_unstored_device_files(prefix, new - old):
+            raise make_edit_error(
+                f"a diskless node would lose {files[0]} at its next boot, so nothing was changed; put the file into "
+                "/etc/cluster, which the boot server stores"
+            )
 
 
 def _is_covered(context: Context, accepted: ConfigChange, later: ConfigChange) -> bool:

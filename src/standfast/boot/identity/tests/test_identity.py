@@ -30,13 +30,14 @@ from standfast.boot.identity.identities import (
 from standfast.boot.identity.overlay import read_overlay_files
 from standfast.boot.identity.sealing import IdentityStatement, encrypt_and_sign_identity
 from standfast.boot.kept_files_sync import FileReportReceiver
+from standfast.boot.saved_files import describe_differing_alerts
 from standfast.boot.settings_store import create_site
 from standfast.boot.site.paths import boot_paths_under
 from standfast.boot.site.settings import BootNode, Site
 from standfast.boot.site_key import make_site_key
 from standfast.boot.tests.known_key import put_site_key
 from standfast.errors import ConfError, RefusedError
-from standfast.linux.diskless_node import make_files_receipt, make_race_receipt
+from standfast.linux.diskless_node import make_files_receipt, make_race_receipt, make_race_refusal
 from standfast.wire.kept_files import RACE_HISTORY, KeptFile, NodeFileReport
 
 pytestmark = [pytest.mark.xdist_group("known_key"), pytest.mark.system]  # made once
@@ -325,6 +326,7 @@ def test_node_gets_its_files_back_and_a_new_node_only_the_shared_ones(
         KeptFile("etc/shadow", b"x"),
         KeptFile("etc/cluster/../shadow", b"x"),
         KeptFile("etc/cluster/authkey"),
+        KeptFile("etc/cluster/./authkey"),
     )
     receiver.store_report("vapp1", NodeFileReport(files=(ALERTS, PAIRING, OPEN_RACE, *foreign)))
     own = opened(site, SECRET, tmp_path, paths.site_public_key)
@@ -365,6 +367,32 @@ def test_overlay_replaces_a_file_of_the_node_and_the_loss_is_named(paths, site, 
         == b"from the overlay"
     )
     assert list_unstored_files(paths, site, NODE) == [ALERTS.path, "etc/snmp/snmpd.conf"]
+
+
+def test_nodes_with_differing_alerts_are_named(paths, site, receiver) -> None:
+    receiver.store_report("vapp1", NodeFileReport(files=(ALERTS, PAIRING)))
+    assert list(describe_differing_alerts(paths, site)) == []  # the other node will boot with a copy
+    receiver.store_report("vapp2", NodeFileReport())
+    assert "of vapp1 differ from those of vapp2" in "".join(describe_differing_alerts(paths, site))
+    receiver.store_report("vapp2", NodeFileReport(files=(ALERTS,)))
+    assert list(describe_differing_alerts(paths, site)) == []
+
+
+def test_file_in_place_of_a_directory_is_named_and_blocks_no_other(paths, site, receiver, tmp_path) -> None:
+    file = Path(paths.overlays, "all/etc/cluster/app/data")
+    file.parent.mkdir(parents=True)
+    file.write_text("from the overlay")
+    apply_overlays(paths, site)
+    receiver.store_report("vapp1", NodeFileReport(files=(ALERTS, KeptFile("etc/cluster/app", link="/srv"))))
+    assert ALERTS.path in opened(site, SECRET, tmp_path, paths.site_public_key)
+    assert list_unstored_files(paths, site, NODE) == ["etc/cluster/app"]
+
+
+def test_race_history_is_not_judged_before_the_peer_has_been_tried(paths, receiver) -> None:
+    report = NodeFileReport(files=(OPEN_RACE,))
+    assert receiver.store_report("vapp2", report) == make_files_receipt(())
+    receiver.store_report("vapp1", NodeFileReport(has_met_peer=True))
+    assert receiver.store_report("vapp2", report).endswith(make_race_refusal(report.files))
 
 
 def test_race_history_is_not_confirmed_while_the_peer_has_been_running_longer(receiver) -> None:

@@ -16,13 +16,14 @@ from standfast.alerting.delivery_failures import read_delivery_failures
 from standfast.cluster.explanation.cman_status import Addresses
 from standfast.conf.corosync.ports import list_link_ports
 from standfast.conf.corosync.reload import ReloadRequirement, list_corosync_changes
+from standfast.conf.fencing.device_files import list_device_files
 from standfast.conf.host_names import list_host_names
 from standfast.conf.load import load
 from standfast.conf.model import Cluster
 from standfast.engine.corosync.corosync_library import CorosyncError
 from standfast.engine.corosync.corosync_settings import read_node_addresses
 from standfast.errors import StandfastError
-from standfast.linux.diskless_node import are_settings_stored
+from standfast.linux.diskless_node import are_settings_stored, list_unstored_device_files
 from standfast.linux.files import read_file
 from standfast.linux.systemd import DAEMON_UNIT
 from standfast.linux.waiting import pause
@@ -115,6 +116,11 @@ class UnstoredFilesProbe:
 
     def __call__(self, context: ProbeContext) -> Iterator[WarningFields]:
         """Yield the warning, if it is due."""
+        if files := list_unstored_device_files(context.prefix, list_device_files(context.cluster)):
+            yield WarningFields(
+                f"a fence device needs {files[0]}, which exists only in RAM on this diskless node",
+                "move it to /etc/cluster, and name it with: standfast fence device set",
+            )
         was_stored, self._was_stored = self._was_stored, are_settings_stored(context.prefix)
         if not (was_stored or self._was_stored):
             yield WarningFields(
