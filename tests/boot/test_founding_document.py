@@ -92,7 +92,10 @@ def test_third_node_is_added_to_the_running_cluster_and_deleted(site) -> None:
     site.run("vapp1", "ccs_tool delnode vapp3")
     site.nodes.remove("vapp3")
     site.wait(lambda: "standfast boot node remove vapp3" in site.run("core", "standfast boot status"))
+    site.run("vapp3", "ssh vapp1 true")
+    key = site.run("vapp3", "cut -d' ' -f2 /etc/ssh/ssh_host_ed25519_key.pub").strip()
     site.run("core", "standfast boot node remove vapp3")
+    assert key not in site.run("vapp1", "cat /root/.ssh/authorized_keys*")
     site.lab.switch_off("vapp3")
     site.await_service()
 

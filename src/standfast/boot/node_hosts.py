@@ -1,4 +1,4 @@
-"""Updates /etc/hosts and the known host keys on running nodes, so that they reach their peers and fence devices."""
+"""Updates /etc/hosts and the peers' SSH keys on running nodes, so that they follow the list of nodes and devices."""
 
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -23,15 +23,12 @@ def update_node_hosts(
     shared = read_shared_contents(paths, site)
 
     def update(node: BootNode) -> str:
-        current = run_on_node(paths, node, (f"cat {_FILE}",), limit_s=ANSWER_S_MAX)
-        if not current.is_reached:
-            return ""
         files = collect_node_files(paths, site, node, shared)
-        text = merge_hosts(files[HOSTS].data.decode(errors="replace"), current.output)
-        if text.split() == current.output.split():
-            return ""
         login = pack_files({path: files[path] for path in PEER_LOGIN_FILES if path in files})
-        result = run_on_node(paths, node, (_UNPACK,), login)
+        result = run_on_node(paths, node, (f"{_UNPACK} && cat {_FILE}",), login, limit_s=ANSWER_S_MAX)
+        text = merge_hosts(files[HOSTS].data.decode(errors="replace"), result.output)
+        if not result.is_reached or text.split() == result.output.split():
+            return ""
         result = result if result.exit_code else run_on_node(paths, node, (_REPLACE,), text.encode())
         if result.exit_code != 0:
             return f"cannot update /{HOSTS} on {node.name}, which gets it at its next boot: {result.error}"

@@ -19,6 +19,7 @@ from standfast.boot.cluster_conf_sync import (
 )
 from standfast.boot.identity import admission
 from standfast.boot.identity.contents import HOSTS, parse_hosts_file
+from standfast.boot.identity.ssh_keys import delete_host_keys
 from standfast.boot.image.store import ImageStore, check_bootable
 from standfast.boot.node_console import ConsoleCommand, build_console_command, exec_console
 from standfast.boot.node_hosts import update_node_hosts
@@ -217,6 +218,7 @@ def _remove(args: Invocation, paths: BootPaths, say: Say) -> int:
         _write_configuration(paths, text)
         for node in gone:
             admission.forget_machine(paths, node.name)
+            delete_host_keys(paths, node.name)
         return replace(site, nodes=tuple(node for node in site.nodes if node not in gone))  # last, as above
 
     member = fetch_active_config_for_edit(paths, load_site(paths))
@@ -224,6 +226,7 @@ def _remove(args: Invocation, paths: BootPaths, say: Say) -> int:
     apply_site(paths, site, say)
     if member is None:
         _warn_if_cluster_unreachable(paths, site, say)
+    update_node_hosts(paths, site, list_booted_nodes(paths, site), say)  # revokes the removed nodes' logins
     for line in cluster_conf_nodes.find_single_points_of_failure(
         cluster_conf_nodes.read_configuration(paths)
     ):

@@ -17,9 +17,10 @@ from standfast.wire.kept_files import NODE_SETTINGS
 PUBLIC, SECRET = 0o644, 0o600
 HOSTS = "etc/hosts"
 AUTHORIZED_KEYS = "root/.ssh/authorized_keys"
-_PEER_KEY, _PEER_HOSTS = "etc/ssh/standfast_peer_key", "etc/ssh/standfast_known_hosts"
+HOST_KEY = "ssh_host_ed25519_key"
+_PEER_KEYS, _PEER_HOSTS = "root/.ssh/authorized_keys2", "etc/ssh/standfast_known_hosts"
 _PEER_SETTINGS = "etc/ssh/ssh_config.d/standfast.conf"
-PEER_LOGIN_FILES = (_PEER_KEY, _PEER_HOSTS, _PEER_SETTINGS)
+PEER_LOGIN_FILES = (_PEER_KEYS, _PEER_HOSTS, _PEER_SETTINGS)
 
 
 class OverlayFile(Struct, frozen=True):
@@ -41,7 +42,7 @@ class SharedContents(Struct, frozen=True, kw_only=True):
     authkey_file: str = "etc/cluster/authkey"
     decisions: Store = ()
     authorized_keys: bytes = b""
-    peer_key: bytes = b""  # private
+    peer_keys: bytes = b""  # in a file of their own, which is replaced on running nodes
     known_hosts: bytes = b""
     device_files: dict[str, OverlayFile] = {}  # the server's files that fence devices name, such as passwords
     members: tuple[tuple[str, str], ...] = ()  # (name, address) of hosts in cluster.conf
@@ -69,8 +70,8 @@ def generate_node_files(
     }
     if shared.authorized_keys:
         files[AUTHORIZED_KEYS] = OverlayFile(shared.authorized_keys, SECRET)
-    if shared.peer_key:
-        files[_PEER_KEY] = OverlayFile(shared.peer_key, SECRET)
+    if shared.peer_keys:
+        files[_PEER_KEYS] = OverlayFile(shared.peer_keys, SECRET)
         files[_PEER_HOSTS] = OverlayFile(shared.known_hosts)
         files[_PEER_SETTINGS] = OverlayFile(_render_peer_ssh_settings(site).encode())
     if shared.cluster_conf:
@@ -88,7 +89,7 @@ def _render_peer_ssh_settings(site: Site) -> str:
     names = (name for node in site.nodes for name in (*list_dns_names(node.name, site.domain), node.address))
     return (
         f"Match originalhost {','.join(names)} localuser root\n"
-        f"  IdentityFile /{_PEER_KEY}\n  GlobalKnownHostsFile /{_PEER_HOSTS}\n"
+        f"  IdentityFile /etc/ssh/{HOST_KEY}\n  GlobalKnownHostsFile /{_PEER_HOSTS}\n"
     )
 
 

@@ -20,8 +20,9 @@ from standfast.boot.identity.overlay import (
 from standfast.boot.identity.sealing import IdentityStatement, encrypt_and_sign_identity, pack_files
 from standfast.boot.identity.ssh_keys import (
     ensure_host_keys,
-    list_authorized_keys,
+    ensure_server_login_key,
     render_known_hosts,
+    render_peer_keys,
     write_known_hosts,
 )
 from standfast.boot.saved_decisions import read_decisions
@@ -108,7 +109,7 @@ def read_shared_contents(paths: BootPaths, site: Site, conf_path: str = "") -> c
     Raises ConfError where cluster.conf cannot be used, StandfastError, OSError.
     """
     conf = Path(conf_path or paths.cluster_conf)
-    login = list_authorized_keys(paths, site)
+    login = ensure_server_login_key(paths)
     if not (data := read_file(conf) if conf.exists() else b""):
         return contents.SharedContents(authorized_keys=login)
     loaded = load(str(conf), data)
@@ -122,7 +123,7 @@ def read_shared_contents(paths: BootPaths, site: Site, conf_path: str = "") -> c
         authkey_file=name.lstrip("/"),
         decisions=read_decisions(paths).records,
         authorized_keys=login,
-        peer_key=read_file(Path(paths.peer_key)),
+        peer_keys=render_peer_keys(paths, site),
         known_hosts=render_known_hosts(paths, site),
         device_files=_read_device_files(paths, loaded.cluster),
         members=_resolve_host_names(paths, list_host_names(loaded.cluster)),

@@ -12,7 +12,7 @@ from string import Template
 
 from standfast.boot.identity.contents import AUTHORIZED_KEYS, SECRET, OverlayFile
 from standfast.boot.identity.sealing import pack_files, unpack_files
-from standfast.boot.identity.ssh_keys import list_authorized_keys
+from standfast.boot.identity.ssh_keys import ensure_server_login_key
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site
 from standfast.errors import ConfError
@@ -32,7 +32,7 @@ _NETWORKD = b"[Unit]\nWants=systemd-networkd.service systemd-networkd-wait-onlin
 def read_overlay_files(paths: BootPaths, site: Site, node: BootNode) -> dict[str, OverlayFile]:
     """Return the files that are laid over this node's root. Raises StandfastError, OSError.
 
-    The keys of the boot server and the nodes stay in root's authorized_keys.
+    The boot server's key stays in root's authorized_keys.
     Files for systemd-networkd make it start before corosync.
     """
     files: dict[str, OverlayFile] = {}
@@ -44,7 +44,7 @@ def read_overlay_files(paths: BootPaths, site: Site, node: BootNode) -> dict[str
     if files.pop(f"{AUTHORIZED_KEYS}{REMOVED}", None) or AUTHORIZED_KEYS in files:
         own = files.get(AUTHORIZED_KEYS, OverlayFile(b""))
         # sshd ignores a file that others can write.
-        files[AUTHORIZED_KEYS] = OverlayFile(list_authorized_keys(paths, site) + own.data, SECRET)
+        files[AUTHORIZED_KEYS] = OverlayFile(ensure_server_login_key(paths) + own.data, SECRET)
     if any(PurePosixPath("/", path).match(_NETWORK_FILES) for path in files):
         files.setdefault(_NETWORKD_DROP_IN, OverlayFile(_NETWORKD))
     if removed := sorted(path for path in files if path.endswith(REMOVED)):

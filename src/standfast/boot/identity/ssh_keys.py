@@ -1,17 +1,16 @@
-"""SSH keys: each node has the same ones at every boot, and the boot server logs in to nodes with its own.
+"""SSH keys: each node has the same ones at every boot, and logs in to the others with them. The boot server has its own.
 
 Source: ssh-keygen(1).
 """
 
 from pathlib import Path
 
+from standfast.boot.identity.contents import HOST_KEY
 from standfast.boot.program_call import call_checked
 from standfast.boot.site.paths import BootPaths
 from standfast.boot.site.settings import BootNode, Site, list_dns_names
 from standfast.linux.file_replacement import replace_file
 from standfast.linux.files import read_file
-
-HOST_KEY = "ssh_host_ed25519_key"
 
 
 def ensure_server_login_key(paths: BootPaths) -> bytes:
@@ -19,10 +18,15 @@ def ensure_server_login_key(paths: BootPaths) -> bytes:
     return ensure_key_pair(Path(paths.ssh_key), "standfast-boot")
 
 
-def list_authorized_keys(paths: BootPaths, site: Site) -> bytes:
-    """Return the keys of the boot server and of the other nodes, for root. Raises StandfastError, OSError."""
-    peers = ensure_key_pair(Path(paths.peer_key), "standfast-nodes")
-    return ensure_server_login_key(paths) + f'from="{site.network}" '.encode() + peers
+def render_peer_keys(paths: BootPaths, site: Site) -> bytes:
+    """Return the authorized keys with which the nodes log in to each other. Raises StandfastError, OSError."""
+    return "".join(f'from="{site.network}" {_public_host_key(paths, node)}\n' for node in site.nodes).encode()
+
+
+def delete_host_keys(paths: BootPaths, node: str) -> None:
+    """Delete a removed node's keys, so that they do not become valid again with its name. Raises OSError."""
+    for file in Path(paths.host_keys, node).glob("*"):
+        file.unlink()
 
 
 def ensure_host_keys(paths: BootPaths, node: str) -> dict[str, bytes]:

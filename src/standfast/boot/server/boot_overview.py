@@ -252,13 +252,16 @@ def format_rollback_command(site: Site, node: BootNode, image: int) -> str:
 
 
 def compute_boot_time_spread_s(boots: Mapping[str, Sequence[BootProgress]]) -> float:
-    """Return how far apart the slowest and the fastest boot were; a node that starts alone has to wait that long."""
+    """Return how far apart the slowest and the fastest boot were; a node that starts alone has to wait that long.
+
+    The later stages do not count, because they wait for other nodes or for an operator.
+    """
     took = [
         stage.uptime_s
         for each in boots.values()
         for boot in each
         for stage in boot.stages
-        if stage.word == JOINED
+        if stage.word == "root"
     ]
     return max(took) - min(took) if took else 0.0
 

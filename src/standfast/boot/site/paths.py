@@ -97,11 +97,6 @@ class BootPaths(Struct, frozen=True, kw_only=True):
         return f"{self.state_dir}/has-secret"
 
     @property
-    def peer_key(self) -> str:
-        """The private key by which the nodes log in to each other."""
-        return f"{self.state_dir}/peer-ssh"
-
-    @property
     def account_ids(self) -> str:
         """The IDs of all users and groups that an image has ever had."""
         return f"{self.state_dir}/account-ids.json"

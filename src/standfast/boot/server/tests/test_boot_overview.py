@@ -177,7 +177,7 @@ def test_configuration_that_is_not_active_is_named(stored) -> None:
 def test_boots_are_as_far_apart_as_their_slowest_and_fastest() -> None:
     assert (
         compute_boot_time_spread_s(
-            {"a": (boot(1, ("joined", 1020)),), "b": (boot(1, ("joined", 1055)), boot(1, ("root", 1099)))}
+            {"a": (boot(1, ("root", 1020)),), "b": (boot(1, ("root", 1055)), boot(1, ("joined", 1099)))}
         )
         == 35
     )
