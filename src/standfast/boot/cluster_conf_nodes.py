@@ -86,7 +86,7 @@ def find_single_points_of_failure(text: str) -> tuple[str, ...]:
         ()
         if root is None
         else tuple(
-            f"{render_finding(FILE, finding)}; then run: standfast boot apply --full-stop"
+            f"{render_finding(FILE, finding)}; then raise config_version, and run: standfast boot apply --full-stop"
             for finding in check_quorum_after_node_failure(root.root)
         )
     )

@@ -30,7 +30,7 @@ from standfast.wire.kept_files import (
 
 BYTES_MAX = 8 * 1024 * 1024  # of all stored files of a node
 _UPPER_DIRECTORY = "run/standfast-root/changes/upper"  # see boot/image/first_stage.sh
-_TEMPORARY_NAME = re.compile(r"/\.[^/]+\.(\d+|spare|sw[a-p])\Z")  # of an atomic replacement, or of an editor
+_TEMPORARY_NAME = re.compile(r"\.(.+)\.(?:\d+|spare|sw[a-p])")  # of an atomic replacement, or of an editor
 
 
 def is_diskless(prefix: str) -> bool:
@@ -55,7 +55,7 @@ def is_from_boot_server(prefix: str, path: str) -> bool:
 
 def classify_file(path: str) -> Keeping | None:
     """Return what becomes of a file on a diskless node, or None if it is not listed. `path` is relative to the root."""
-    if {"", ".", ".."}.intersection(path.split("/")) or _TEMPORARY_NAME.search(path):
+    if {"", ".", ".."}.intersection(path.split("/")):
         return None
     return next((keeping for pattern, keeping in _compile_patterns() if pattern.match(path)), None)
 
@@ -75,7 +75,9 @@ def list_written_files(prefix: str, kinds: Collection[Keeping]) -> dict[str, os.
     patterns = (pattern for pattern, keeping in KEPT_FILES if keeping in kinds)
     paths = {str(path.relative_to(upper)) for pattern in patterns for path in upper.glob(pattern)}
     found = {}
-    for path in sorted(path for path in paths if classify_file(path) in kinds):
+    for path in sorted(
+        path for path in paths if classify_file(path) in kinds and not _is_temporary(root / path)
+    ):
         with suppress(OSError):  # it was removed meanwhile
             facts = (root / path).lstat()
             if stat.S_IFMT(facts.st_mode) in {stat.S_IFREG, stat.S_IFLNK} and not is_from_boot_server(
@@ -83,6 +85,10 @@ def list_written_files(prefix: str, kinds: Collection[Keeping]) -> dict[str, os.
             ):
                 found[path] = facts
     return found
+
+
+def _is_temporary(file: Path) -> bool:
+    return bool((found := _TEMPORARY_NAME.fullmatch(file.name)) and (file.parent / found[1]).exists())
 
 
 def read_written_files(prefix: str, written: dict[str, os.stat_result]) -> Iterator[KeptFile]:
@@ -146,7 +152,9 @@ def record_race_answer(prefix: str, files: Sequence[KeptFile], received: bytes) 
 def list_unstored_device_files(prefix: str, paths: Iterable[str]) -> list[str]:
     """Return those of the absolute paths that were written on this diskless node, and that its next boot would lose."""
     upper = Path(prefix or "/", _UPPER_DIRECTORY)
-    names = {os.path.normpath(path).lstrip("/") for path in paths}
+    if not upper.is_dir():  # a node with a disk must not touch a file system that may hang
+        return []
+    names = {os.path.realpath(prefix + path).removeprefix(prefix).lstrip("/") for path in paths}
     written = (name for name in names if (upper / name).is_file() and not is_from_boot_server(prefix, name))
     return sorted(f"/{name}" for name in written if classify_file(name) not in SETTINGS)
 

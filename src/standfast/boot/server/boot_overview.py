@@ -332,7 +332,7 @@ def _classify_silent_node(name: str, seen: SiteObservation) -> tuple[BootConditi
         return BootCondition.UNREACHABLE, "is connected, but has not answered in time"
     if own.boots and own.boots[-1].last.word != JOINED:
         return _classify_unfinished_boot(own.boots, seen.now)
-    if own.refuses_ssh and quorate is None:
+    if own.refuses_ssh and (quorate is None or (seen.cluster and seen.cluster.two_node)):
         return BootCondition.UNREACHABLE, "is running, but refuses SSH"
     if not own.boots and not own.is_admitted:
         return BootCondition.NEW, "has not booted from this server"

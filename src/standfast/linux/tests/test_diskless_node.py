@@ -29,8 +29,9 @@ def test_only_settings_that_the_node_has_written_are_found(tmp_path) -> None:
         "cluster.conf.old",
         "authkey",
         "boot-server.receipt",
-        ".alerts.toml.4711",
-        ".alerts.toml.swp",
+        ".authkey.4711",
+        "a/.b.py.swp",
+        ".token.2027",
         ".cluster.conf.proposed.vapp1",
         ".ssh/id",
         "a/b.py",
@@ -46,6 +47,7 @@ def test_only_settings_that_the_node_has_written_are_found(tmp_path) -> None:
     link.symlink_to("../standfast-alerts.service")
     assert sorted((file.path, file.link) for file in read_settings(tmp_path)) == [
         ("etc/cluster/.ssh/id", ""),
+        ("etc/cluster/.token.2027", ""),
         ("etc/cluster/a/b.py", ""),
         ("etc/cluster/its-copy", ""),
         ("etc/cluster/link", "a"),
@@ -116,3 +118,7 @@ def test_device_file_is_unstored_only_if_it_was_written_outside_the_stored_direc
     os.utime(tmp_path / "root/from-the-overlay", (0, compute_server_mtime("root/from-the-overlay")))
     paths = ("/root/password", "/etc/cluster/password", "/root/from-the-overlay", "/root/from-the-image")
     assert diskless_node.list_unstored_device_files(str(tmp_path), paths) == ["/root/password"]
+    (tmp_path / "etc/cluster/link").symlink_to("../../root/password")
+    assert diskless_node.list_unstored_device_files(str(tmp_path), ["/etc/cluster/link"]) == [
+        "/root/password"
+    ]

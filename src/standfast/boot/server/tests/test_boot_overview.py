@@ -174,6 +174,13 @@ def test_configuration_that_is_not_active_is_named(stored) -> None:
     assert f"Nodes would boot with version {stored} of cluster.conf, but version 10 is active" in advise(seen)
 
 
+def test_one_of_two_nodes_that_refuses_ssh_may_be_serving() -> None:
+    nodes = '<clusternodes><clusternode name="vapp1" nodeid="1"/>'
+    text = CONF.format(10).replace("<clusternodes>", f'<cman two_node="1" expected_votes="1"/>{nodes}')
+    seen = observe(replace(JOINED, refuses_ssh=True), cluster=load("cluster.conf", text.encode()).cluster)
+    assert "do not reset them" in advise(seen)
+
+
 def test_boots_are_as_far_apart_as_their_slowest_and_fastest() -> None:
     assert (
         compute_boot_time_spread_s(
