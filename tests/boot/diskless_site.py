@@ -57,8 +57,8 @@ class DisklessSite:
         return result.stdout
 
     def wait[T](self, check: Callable[[], T | None], within_s: float = WAIT_S) -> T:
-        """Return the first true result of `check`."""
-        return eventually(check, within_s=within_s)
+        """Return the first true result of `check`, which can occupy an emulated node's only processor for seconds."""
+        return eventually(check, within_s=within_s, pause_s_max=6)
 
     def find_owner(self) -> str:
         """Return the node whose page the client gets, or ""."""
