@@ -214,7 +214,7 @@ def _install_alerts(operation: CommandRun, edit: Callable[[str], str]) -> str:
             partial(are_settings_stored, args.environ.get(PREFIX_VARIABLE, "")), STORE_S_MAX, 0.1
         ):
             operation.warn(
-                "the alerts exist only in RAM on this diskless node: no boot server has confirmed storing them; "
+                "a changed file exists only in RAM on this diskless node: no boot server has confirmed storing it; "
                 "run on the boot server: standfast boot check"
             )
     return "All nodes send alerts; test them with: standfast alert test" if new else "No node sends alerts"
