@@ -6,6 +6,7 @@ from itertools import islice
 from msgspec.structs import replace
 
 from standfast.cluster.config.renames import Renames, find_renames, rename_instance
+from standfast.cluster.directories.ownership import get_directories
 from standfast.cluster.explanation.service_reason import (
     advise_on_failed_stop,
     describe_handover_wait,
@@ -306,6 +307,9 @@ def _list_manual_steps(state: ClusterState, forecast: RequestForecast, renames: 
             f"make sure that nobody uses {_abbreviate_names(added)} yet: an instance that was started manually or at "
             "boot is stopped first"
         )
+    for path, directory in get_directories(forecast.after.config).items():
+        if directory.service in added:
+            yield f"check {path} on each node: {directory.service} first starts where that has the most data"
     yield from _list_deferred_changes(state, forecast.after)
     for record in forecast.after.services:
         if _is_changed(state, record) and (wait := describe_stranding(record, forecast.after)):

@@ -77,7 +77,7 @@ def _iter_holders(rm: ResourceManager) -> Iterator[ResourceHolder]:
     for element in rm.resource_defaults:
         defaults.setdefault(element.type.lower(), {}).update(element.attributes)
     shared: dict[tuple[str, str], ResourceElement] = {}
-    for attribute in ("name", "address"):  # what a `ref` names
+    for attribute in ("name", "address", "path"):  # what a `ref` names
         for element in rm.resources:
             shared.setdefault((element.type.lower(), element.get(attribute) or ""), element)
     for service in rm.services:

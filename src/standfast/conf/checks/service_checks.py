@@ -125,7 +125,7 @@ def _check_agent_parameter_values(of_rm: Sequence[Element], machine: MachineFact
                 (element.get(name) or "").strip(BLANKS)
             ):
                 continue  # already reported as I90
-            label = element.get("name") or element.get("address") or "defaults"
+            label = element.get("name") or element.get("address") or element.get("path") or "defaults"
             yield error(element.locate_attribute(name), "I136", f"{element.name} {label}: {reason}")
 
 

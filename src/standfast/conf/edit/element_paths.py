@@ -12,7 +12,7 @@ from standfast.conf.syntax.document import Document, Element
 from standfast.conf.syntax.service_elements import CLONE, RULE_ELEMENTS
 from standfast.errors import ConfError
 
-_NAMES = ("name", "ref", "address", "addr", "linknumber", "subsys")
+_NAMES = ("name", "ref", "address", "addr", "linknumber", "subsys", "path")
 _NODE_ELEMENTS = frozenset({"clusternode", "failoverdomainnode"})
 _RESERVED = re.compile(r"[^A-Za-z0-9_.~-]+")
 

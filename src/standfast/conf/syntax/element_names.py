@@ -15,7 +15,7 @@ _NOUNS = {
     "method": "fence method",
     "unfence": "the unfencing",
 }
-_KEYS = ("name", "address", "ref", "addr", "linknumber", "subsys", "domain", "service", "attribute")
+_KEYS = ("name", "address", "ref", "addr", "linknumber", "subsys", "domain", "service", "attribute", "path")
 _MAIN_SECTIONS = frozenset({"cluster", "cman", "fence_daemon", "rm", "totem"})
 SETTING_GROUPS = _MAIN_SECTIONS | {"action", "attribute", "capacity", "demand", "dlm", "logging"}
 """The elements that commands present as settings of their parent."""

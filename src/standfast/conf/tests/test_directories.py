@@ -3,7 +3,10 @@
 import pytest
 
 from standfast.conf.directories import describe_unsuitable_path, index_directories, normalize_path
+from standfast.conf.edit.resource_edits import ResourceSpec
+from standfast.conf.edit.service_edits import create_service
 from standfast.conf.load import load
+from standfast.conf.syntax.parse import parse
 
 
 def load_services(services):
@@ -54,3 +57,12 @@ def test_referenced_directory_belongs_to_its_service():
     )
     directory = index_directories(loaded.cluster)["/srv/x"]
     assert (directory.service, directory.max_lag_s, directory.nodes) == ("service:x", 90, ("a",))
+
+
+def test_service_can_be_created_with_two_directories():
+    paths = ["/var/lib/redis", "/var/lib/shop"]
+    document = parse("cluster.conf", b'<cluster name="c" config_version="1"/>')
+    edited = create_service(
+        document, "shop", {}, [ResourceSpec("directory", {"path": path}) for path in paths]
+    )
+    assert [element.get("path") for element in edited.root.find_all("rm", "service", "directory")] == paths

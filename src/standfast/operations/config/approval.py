@@ -104,7 +104,7 @@ def index_service_elements(document: Document) -> dict[str, list[Element]]:
     """Return the elements of each service, followed by the shared resources that it refers to."""
     rm = document.root.get_section("rm")
     shared = {
-        (element.name, element.get("name") or element.get("address")): element
+        (element.name, element.get("name") or element.get("address") or element.get("path")): element
         for element in rm.get_section("resources").elements()
     }
     services = {}
