@@ -190,6 +190,8 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     )),
     ("standfast replica promote", RemoteForm(_CONFIG, "<service> <node> --force --yes", dry_run="-n")),
     ("standfast replica reseed", RemoteForm(_CONFIG, "<service> <node> --yes", dry_run="-n")),
+    ("standfast directory set-aside", RemoteForm(_CONFIG, "<id> --restore --drop --json", dry_run="-n")),
+    ("standfast directory promote", RemoteForm(_CONFIG, "<service> <node> --force", dry_run="-n")),
     # These run programs of the caller's choice as the database's user. A change of cluster.conf can do so as root.
     ("standfast replica create", RemoteForm(
         _CONFIG,

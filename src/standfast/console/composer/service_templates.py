@@ -154,6 +154,32 @@ def _create_ip_service(document: Document, typed: FormSubmission, *programs: Res
     return create_service(document, name, typed.select("domain", "recovery", "requires"), resources)
 
 
+def _validate_application(document: Document, typed: FormSubmission) -> Iterator[FieldMessage]:
+    yield from validate_service_name(document, typed.get("name"))
+    yield from _validate_addresses(typed)
+    yield from _validate_parameters("systemd", typed, "unit")
+    yield from _validate_parameters("directory", typed, "path")
+    yield from _validate_parameters("cron", typed, "schedule", "command")
+    if bool(typed.get("schedule")) != bool(typed.get("command")):
+        missing = "command" if typed.get("schedule") else "schedule"
+        yield FieldMessage(missing, "A job needs both a schedule and a command")
+
+
+def _create_application(document: Document, typed: FormSubmission) -> Document:
+    """Add the service of docs/workloads/web-application.md."""
+    name, job = typed.get("name"), typed.select("schedule", "command")
+    redis = (ResourceSpec("directory", {"path": "/var/lib/redis"}), ResourceSpec("redis", {"name": name}))
+    return _create_ip_service(
+        document,
+        typed,
+        ResourceSpec("directory", typed.select("path")),
+        *(redis if typed.get("redis") == "1" else ()),
+        ResourceSpec("systemd", typed.select("name", "unit")),
+        *([ResourceSpec("nginx", {"name": name})] if typed.get("nginx") == "1" else ()),
+        *([ResourceSpec("cron", {"name": name, **job})] if job else ()),
+    )
+
+
 def _add_endpoint(document: Document, typed: FormSubmission, port: str = "") -> Document:
     return add_tcp_endpoint(document, typed.get("name"), port or typed.get(ENDPOINT_PORT.name))
 
@@ -259,6 +285,37 @@ _UNIT = GuidedForm(
     apply=lambda document, typed: _create_ip_service(
         document, typed, ResourceSpec("systemd", typed.select("name", "unit"))
     ),
+    add_endpoint=_add_endpoint,
+)
+_APPLICATION = GuidedForm(
+    key="application",
+    title="Web application",
+    about="A unit whose uploads are copied to the other nodes, with nginx, Redis and a job",
+    requirements=("The programs and rsync are installed on every node. Add its database separately.",),
+    step="service {name} added",
+    build_fields=lambda document: (
+        replace(_NAME, example="shop"),
+        _ADDRESS,
+        Field(name="unit", label="systemd unit", example="shop.service", is_required=True),
+        Field(
+            name="path",
+            label="Data directory",
+            about="It is copied from the node that has the most data",
+            example="/var/lib/shop",
+            is_required=True,
+        ),
+        Field(name="nginx", label="With nginx", choices=FLAG, default="0"),
+        Field(
+            name="redis", label="With Redis", about="Its snapshot is copied too", choices=FLAG, default="0"
+        ),
+        Field(name="command", label="Command of a job", example="/usr/local/bin/shop-report"),
+        Field(name="schedule", label="Schedule of the job", about="As in crontab(5)", example="0 2 * * *"),
+        ENDPOINT_PORT,
+        _build_requires_field(document),
+        *_build_placement_fields(document),
+    ),
+    validate=_validate_application,
+    apply=_create_application,
     add_endpoint=_add_endpoint,
 )
 _PROCESS = GuidedForm(
@@ -529,6 +586,7 @@ _VIRTUAL_MACHINE = GuidedForm(
 SERVICE_TEMPLATES = (
     _UNIT,
     _PROCESS,
+    _APPLICATION,
     _VIRTUAL_IP,
     _BALANCER,
     _NFS,

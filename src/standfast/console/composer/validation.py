@@ -10,7 +10,7 @@ from standfast.conf.checks.validate import ValidationResult, validate
 from standfast.conf.model import ResourceElement, ResourceManager
 from standfast.conf.syntax.document import Document
 from standfast.resources.agent import AgentMetadata, Parameter
-from standfast.resources.builtin import NON_OVERRIDABLE_AGENTS
+from standfast.resources.builtin import BUILTIN_AGENTS, NON_OVERRIDABLE_AGENTS
 from standfast.resources.resource import ServiceTrees
 from standfast.resources.tree import build_trees
 
@@ -67,7 +67,9 @@ def _build_placeholder_metadata(rm: ResourceManager) -> Mapping[str, AgentMetada
 
     names: dict[str, dict[str, None]] = {}
     for element in below((*rm.resources, *(service.element for service in rm.services))):
-        known = names.setdefault(element.type.lower(), {"name": None})
+        builtin = None if element.get("name") else BUILTIN_AGENTS.get(element.type.lower())
+        primary = builtin.primary.name if builtin and builtin.primary else "name"
+        known = names.setdefault(element.type.lower(), {primary: None})
         known.update((name, None) for name, _ in element.attributes if name != "ref")
     return {
         kind: AgentMetadata(type=kind, parameters=tuple(Parameter(name=name) for name in known))

@@ -13,6 +13,7 @@ from standfast.console.pages.actions.action import (
     list_eligible_nodes,
 )
 from standfast.console.pages.actions.balancer_actions import iter_balancer_actions
+from standfast.console.pages.actions.directory_actions import iter_directory_actions
 from standfast.console.pages.badges import label_service
 from standfast.ids import InstanceKind, get_instance_kind
 from standfast.wire.bans import list_bans
@@ -37,6 +38,7 @@ def list_service_actions(
         *(action for action in repairs if not service.frozen or action.key == "confirm-stopped"),
         *_iter_ban_actions(cluster, service, values),
         *iter_balancer_actions(service, values),
+        *iter_directory_actions(service, values),
     )
     return tuple(sorted(actions, key=lambda action: action.verb != RETRY))
 

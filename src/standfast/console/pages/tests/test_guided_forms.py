@@ -59,6 +59,12 @@ def read_draft(visitor: Visitor) -> etree._Element:
             "rm/service[@name='shop'][ip][fs/@mountpoint='/srv/shop']/process[@command='/bin/sleep 5']",
         ),
         (
+            "application",
+            {"name": "shop", "address": "10.1.4.150/24", "unit": "shop.service", "path": "/var/lib/shop"}
+            | {"nginx": "1", "redis": "1", "command": "/bin/true", "schedule": "0 2 * * *"},
+            "rm/service[ip][count(directory)=2][redis][systemd][nginx]/cron[@schedule='0 2 * * *']",
+        ),
+        (
             "address",
             {"name": "vip", "address": "10.1.4.150/24", "requires": "quorum"},
             "rm/service[@name='vip'][@requires='quorum']/ip",
