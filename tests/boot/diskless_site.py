@@ -10,6 +10,7 @@ from pathlib import Path
 from tests.support.lab_logs import report_lab_logs, report_node_journals
 from tests.support.waiting import eventually
 
+from standfast.boot.stages import JOINED
 from standfast.devtools.demos.demo_output import Narrator
 from standfast.devtools.emulated.boot_site import ADDRESS, WAIT_S
 from standfast.devtools.emulated.diskless_lab import CLIENT, DisklessLab
@@ -67,7 +68,9 @@ class DisklessSite:
         )
 
     def count_members(self, node: str) -> int:
-        """Return how many nodes run services as this node sees it."""
+        """Return how many nodes run services as this node sees it. A booting node is not asked, which would slow it."""
+        if any(boot.last.word != JOINED for boot in self.lab.site.list_boots(node)[-1:]):
+            return 0
         return len(re.findall(r"Online,.* rgmanager", self.attempt(node, "clustat").stdout))
 
     def await_service(self, within_s: float = WAIT_S) -> str:
