@@ -166,7 +166,7 @@ def _validate_application(document: Document, typed: FormSubmission) -> Iterator
 
 
 def _create_application(document: Document, typed: FormSubmission) -> Document:
-    """Add the service of docs/workloads/web-application.md."""
+    """Add a service whose programs start after their directories, with the proxy and the job last."""
     name, job = typed.get("name"), typed.select("schedule", "command")
     redis = (ResourceSpec("directory", {"path": "/var/lib/redis"}), ResourceSpec("redis", {"name": name}))
     return _create_ip_service(

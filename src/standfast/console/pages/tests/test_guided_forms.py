@@ -12,6 +12,7 @@ from standfast.console.composer.service_templates import SERVICE_TEMPLATES
 from standfast.console.config.drafts import parse_draft_text
 from standfast.console.pages.tests.example_clusters import ALL, NOW_MS, change_status
 from standfast.console.pages.tests.visitor import Visitor
+from standfast.resources.builtin import BUILTIN_AGENTS
 from standfast.this_machine.parameter_rules import find_invalid_values
 
 HERE = "/clusters/votus/compose"
@@ -147,7 +148,9 @@ def test_guided_form_makes_a_valid_configuration_in_one_step(
     before, after = (load("f", text.encode()).findings for text in (draft.base, draft.text))
     assert [finding.text for finding in after] == [finding.text for finding in before]
     for element in read_draft(visitor).xpath("//*[not(ancestor::fs)]"):  # those inherit their path
-        assert find_invalid_values(element.tag, dict(element.attrib)) == []
+        parameters = BUILTIN_AGENTS[element.tag].parameters if element.tag in BUILTIN_AGENTS else ()
+        defaults = {parameter.name: parameter.default for parameter in parameters if parameter.default}
+        assert find_invalid_values(element.tag, defaults | dict(element.attrib)) == []
 
 
 @pytest.mark.parametrize(
