@@ -371,7 +371,7 @@ UNFENCED = CONF.replace('<fence><method name="1"/></fence>', "")
         (UNFENCED, {"address", "balancer"}),
         (
             UNFENCED.replace('<service name="web"', '<service name="web" requires="quorum"'),
-            {"address", "balancer", "unit", "process", "postgresql"},
+            {"address", "application", "balancer", "unit", "process", "postgresql"},
         ),
     ],
     ids=["fence method", "no fence method", "only services without fencing"],
