@@ -4,6 +4,7 @@ import asyncio
 import os
 import subprocess
 import time
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -50,13 +51,23 @@ def test_device_that_refuses_direct_io_is_still_read() -> None:
     read_uncached("/dev/zero")
 
 
-def test_stop_on_a_hung_disk_fails_with_a_remedy_and_succeeds_after_the_repair(tmp_path: Path) -> None:
+@pytest.mark.parametrize("has_private_mount", [False, True])
+def test_stop_on_a_hung_disk_fails_with_a_remedy_and_succeeds_after_the_repair(
+    tmp_path: Path, has_private_mount: bool
+) -> None:
     async def work(node: Node) -> None:
-        with SharedDisk(tmp_path, ["vapp1"], size=16 << 20) as disk:
+        with SharedDisk(tmp_path, ["vapp1"], size=16 << 20) as disk, ExitStack() as stack:
             device = disk.devices["vapp1"]
             await asyncio.to_thread(subprocess.run, ("mkfs.ext4", "-q", device), check=True)
             assert (await run_fs_agent(node, "start", device)).exit_code == 0
             (tmp_path / "data/unwritten").write_text("row")
+            if has_private_mount:
+                words = ("unshare", "--mount", "sh", "-c", "echo; exec cat")
+                holder = stack.enter_context(
+                    subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+                )
+                stack.callback(disk.recover, "vapp1")
+                holder.stdout.readline()
             disk.hang("vapp1")
 
             stopped = await run_fs_agent(node, "stop", device)
