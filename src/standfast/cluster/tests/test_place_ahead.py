@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
+from tests.support.call_counts import calls_in
 
 from standfast.cluster.forecast.placement_forecast import forecast_placement
 from standfast.conf.model import (
@@ -17,6 +18,7 @@ from standfast.conf.model import (
     ResourceManager,
     Service,
 )
+from standfast.conf.policy_model import Constraint, Relation
 from standfast.ids import NodeId, ServiceName
 from standfast.services.scheduler import coordinator_decisions
 from standfast.services.scheduler.placement import PlacementContext, Score
@@ -119,3 +121,27 @@ def test_decisions_in_a_row_place_many_services_as_single_ones_do(
     assert forecast_placement(cluster, online, running) == forecast_placement(
         cluster, online, running, decisions_max=1
     )
+
+
+def count_calls_for_chain(length):
+    """Return the calls of a forecast for services that each run with and after the previous one."""
+    services = [Service(name=ServiceName("service:s0"), element=ResourceElement(type="service"))]
+    for number in range(1, length):
+        rules = tuple(
+            Constraint(relation=relation, service=services[-1].name)
+            for relation in (Relation.COLOCATE, Relation.AFTER)
+        )
+        services.append(replace(services[0], name=ServiceName(f"service:s{number}"), rules=rules))
+    nodes = tuple(ClusterNode(name=name, nodeid=nodeid) for nodeid, name in NAMES.items())
+    cluster = Cluster(
+        name="chain", config_version=1, nodes=nodes, rm=ResourceManager(services=tuple(services))
+    )
+
+    def forecast():
+        assert {place.target for place in forecast_placement(cluster, NODES, {}).placements} == {1}
+
+    return calls_in(forecast)
+
+
+def test_forecast_of_a_colocated_chain_takes_linear_time():
+    assert count_calls_for_chain(80) < 4.2 * count_calls_for_chain(20)

@@ -32,6 +32,11 @@ def has_ban(name: ServiceName, attributes: Mapping[NodeId, Mapping[str, str]]) -
     return bool(attributes) and any(find_ban(name, nodeid, attributes) for nodeid in attributes)
 
 
+def has_any_ban(attributes: Mapping[NodeId, Mapping[str, str]]) -> bool:
+    """Return True if any instance is banned from any node."""
+    return any(name.startswith(BAN_PREFIX) for values in attributes.values() for name in values)
+
+
 @lru_cache(maxsize=16384)
 def _list_ban_names(name: ServiceName) -> tuple[tuple[str, str], ...]:
     service = get_configured_name(name)

@@ -26,12 +26,12 @@ from standfast.services.scheduler.attribute_rules import (
     is_failing_result,
     rank_value,
 )
-from standfast.services.scheduler.bans import find_ban
+from standfast.services.scheduler.bans import find_ban, has_any_ban
 from standfast.services.scheduler.claims import NO_USAGE, get_active_node
 from standfast.services.scheduler.occupancy import PlacementCounts
 from standfast.services.scheduler.operator_advice import format_unfreeze_command
 from standfast.services.scheduler.rule_index import UnitRules
-from standfast.services.scheduler.targets import is_stuck
+from standfast.services.scheduler.targets import can_be_stopped, is_stuck
 from standfast.services.state.failed_nodes import is_retrying
 from standfast.services.state.record import Goal, ServiceRecord, ServiceState, get_constraining_hosts
 from standfast.wire.control.capacity import format_amount
@@ -102,8 +102,8 @@ class Constraints:
         nodes = [nodeid for nodeid in nodes if nodeid not in refusals]
         if not nodes:
             return fits
-        followers, rivals = self.list_followers(name), self._find_rivals(name)
-        group = {name, *followers}
+        followers = self.list_followers(name) if self.may_strand_follower(name) else []
+        group, rivals = {name, *followers}, self._find_rivals(name)
         record = self._counts.get_record(name)
         has_run = record is not None and record.last_owner is not None
         # First starts must not crowd the fastest copy, but a promotion can include a full transfer of the data.
@@ -287,6 +287,16 @@ class Constraints:
         staying = self._counts.claimed.get(nodeid, NO_USAGE).names
         return max(held.names - staying or held.names, key=self._index.get_order, default=name)
 
+    def may_strand_follower(self, name: ServiceName) -> bool:
+        """Return False if all direct and indirect followers can run wherever the instance runs.
+
+        It visits none of them, so that the placement of a chain of services takes linear time.
+        """
+        unit = self._units.get(name, _NO_RULES)
+        return bool(unit.followers) and (
+            unit.has_selective_follower or bool(self._counts.hindered) or has_any_ban(self._attributes)
+        )
+
     def list_followers(self, name: ServiceName) -> list[ServiceName]:
         """Return the enabled instances that directly or indirectly require this one's node, in placement order."""
         found: set[ServiceName] = set()
@@ -379,7 +389,7 @@ class Constraints:
         A follower on a lost or stuck node does not hold a leader that has been released from that node.
         """
         seen, fixed = {name}, []
-        stack = list(self._units.get(name, _NO_RULES).followers)
+        stack = list(self._units.get(name, _NO_RULES).followers if self._counts.hindered else ())
         released = self._released.union(self._stuck_hosts.get(name, ()))
         leader = self._counts.get_record(name) if released else None
         left = released.difference(leader.may_run_on if leader else ())
@@ -392,7 +402,7 @@ class Constraints:
             ):
                 seen.add(record.name)
                 stack += self._units[record.name].followers
-                fixed += [] if _can_be_stopped(record) else [record]
+                fixed += [] if can_be_stopped(record) else [record]
         return fixed
 
     def _find_room(
@@ -566,11 +576,7 @@ class Constraints:
 
     def _is_movable(self, name: ServiceName) -> bool:
         record = self._counts.get_record(name)
-        return record is not None and _can_be_stopped(record) and not self._list_fixed_followers(name)
-
-
-def _can_be_stopped(record: ServiceRecord) -> bool:
-    return not (record.frozen or record.removed or is_stuck(record))
+        return record is not None and can_be_stopped(record) and not self._list_fixed_followers(name)
 
 
 def describe_target(rule: Constraint) -> str:

@@ -12,7 +12,7 @@ from standfast.ids import NodeId, ServiceName
 from standfast.services.clones.copy_set import Decide
 from standfast.services.modes import is_supervised_on
 from standfast.services.scheduler.failback import find_delayed_nodes
-from standfast.services.scheduler.leader_moves import has_stopped_follower, list_leader_moves
+from standfast.services.scheduler.leader_moves import list_leader_moves, may_move_for_follower
 from standfast.services.scheduler.migration import propose_move, supports_live_migration
 from standfast.services.scheduler.occupancy import reserve_node
 from standfast.services.scheduler.placement import (
@@ -82,7 +82,7 @@ def is_well_placed(record: ServiceRecord, service: Service, placement: Placement
     if build_constraints(record.name, placement) is None:
         return True
     return (
-        not has_stopped_follower(record.name, placement)
+        not may_move_for_follower(record.name, placement)
         and not list_healthier_nodes(record, placement)
         and list_preferred_nodes(service, record, placement) == record.passed_over
     )

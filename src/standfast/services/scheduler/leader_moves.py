@@ -52,6 +52,11 @@ def has_stopped_follower(name: ServiceName, placement: PlacementContext) -> bool
     )
 
 
+def may_move_for_follower(name: ServiceName, placement: PlacementContext) -> bool:
+    """Return True if the instance has a stopped follower, and its node may be what stops one."""
+    return make_constraints(placement).may_strand_follower(name) and has_stopped_follower(name, placement)
+
+
 def list_leader_moves(
     record: ServiceRecord, service: Service, placement: PlacementContext
 ) -> list[LeaderMove]:
@@ -116,7 +121,7 @@ def _iter_possible_moves(
         return
     if context.is_probing and (service.requires_fencing or not context.victims):  # a victim answers no probe
         return
-    if not has_stopped_follower(record.name, placement) or not is_dependency_met(service, placement):
+    if not may_move_for_follower(record.name, placement) or not is_dependency_met(service, placement):
         return
     for move in list_leader_moves(record, service, placement):
         target = move.verdict.nodeid

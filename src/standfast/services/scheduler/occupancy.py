@@ -14,7 +14,7 @@ from standfast.conf.policy_model import Amounts
 from standfast.ids import NodeId, ServiceName
 from standfast.services.scheduler.claims import Usage, UsageEditor, get_claimed_nodes
 from standfast.services.scheduler.rule_index import RuleIndex
-from standfast.services.scheduler.targets import Targets
+from standfast.services.scheduler.targets import Targets, can_be_stopped
 from standfast.services.state.record import (
     RUNNING_STATES,
     Goal,
@@ -37,6 +37,7 @@ class PlacementCounts(Struct, frozen=True):
 
     `planned` holds the records that will result from the decision currently being made, and `reserved` the nodes
     that it claims for instances that cannot start yet. `claimed` and `held` are the capacity in use (see `claims`).
+    `hindered` are the followers that have failed on a node, or cannot be stopped.
     """
 
     records: Mapping[ServiceName, ServiceRecord] = {}
@@ -48,6 +49,7 @@ class PlacementCounts(Struct, frozen=True):
     claimed: Mapping[NodeId, Usage] = {}
     held: Mapping[NodeId, Usage] = {}
     reserved: Mapping[ServiceName, NodeId] = {}
+    hindered: frozenset[ServiceName] = frozenset()
 
     @property
     def targets(self) -> Targets:
@@ -151,7 +153,7 @@ class _Counts:
             dict(counts.closed),
             dict(counts.migrating),
         )
-        self._base = counts
+        self._base, self._hindered = counts, counts.hindered
         self._usage = (UsageEditor(counts.claimed), UsageEditor(counts.held)) if counts.rules.units else None
 
     def finish(
@@ -170,12 +172,17 @@ class _Counts:
             claimed,
             held,
             base.reserved,
+            self._hindered,
         )
 
     def replace_record(
         self, before: ServiceRecord | None, after: ServiceRecord, services: Mapping[ServiceName, Service]
     ) -> None:
         """Subtract a service's old record from the counters and add its new one."""
+        unit = self._base.rules.units.get(after.name)
+        is_hindered = bool(unit and unit.leaders and (after.failed_on or not can_be_stopped(after)))
+        if is_hindered != (after.name in self._hindered):
+            self._hindered ^= {after.name}
         if before is not None and _get_counted_fields(before) == _get_counted_fields(after):
             return
         service = services.get(after.name)

@@ -35,6 +35,7 @@ class UnitRules(Struct, kw_only=True):
     followers: list[ServiceName] = []  # the instances that require the node of this unit's only instance
     is_constrained: bool = False  # any of the above restricts or ranks its nodes
     reserves: bool = False  # a direct or indirect follower has a demand or a separation
+    has_selective_follower: bool = False  # a direct or indirect one has a requirement besides its leader
     roots: frozenset[ServiceName] = frozenset()  # the direct or indirect leaders that can move for this unit
     is_root: bool = False  # it has followers, and is not itself the follower of a single instance
 
@@ -110,6 +111,9 @@ def index_rules(
         )
         own.reserves = any(
             units[name].demand or units[name].apart or units[name].reserves for name in own.followers
+        )
+        own.has_selective_follower = any(
+            name in confined or _is_selective(name, units[name]) for name in own.followers
         )
     _assign_roots(units)
     return RuleIndex(
@@ -209,6 +213,21 @@ def _assign_positions(graph: _Precedence, rules: Mapping[Target, UnitRules]) -> 
                 missing[other] -= 1
                 if not missing[other]:
                     heappush(ready, (priority, -position if rules[other].leaders else 0, other))
+
+
+def _is_selective(name: ServiceName, unit: UnitRules) -> bool:
+    """Return True if a follower's rules, or those of its own followers, may exclude the node of its leader."""
+    has_other_leader = len({(rule.service, rule.role) for rule in unit.leaders}) > 1
+    return any(
+        (
+            has_other_leader,
+            is_primary(name),
+            unit.demand,
+            unit.apart,
+            unit.attributes,
+            unit.has_selective_follower,
+        )
+    )
 
 
 def _assign_roots(units: Mapping[ServiceName, UnitRules]) -> None:

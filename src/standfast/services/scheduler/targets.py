@@ -55,6 +55,11 @@ def is_stuck(record: ServiceRecord) -> bool:
     return has_failed_in_place(record) and not record.has_left_last_owner
 
 
+def can_be_stopped(record: ServiceRecord) -> bool:
+    """Return True if the scheduler may stop the instance to make way for another."""
+    return not (record.frozen or record.removed or is_stuck(record))
+
+
 def has_failed_in_place(record: ServiceRecord) -> bool:
     """Return True if the instance is blocked or has failed to stop, even if it was then disabled by force."""
     is_forced_off = record.state is ServiceState.DISABLED and record.because.code is ReasonCode.STOP_FAILED
