@@ -48,6 +48,7 @@ nav:
       - workloads/routed-networks.md
       - workloads/load-balancing.md
       - workloads/directories.md
+      - workloads/web-application.md
       - workloads/servers.md
       - workloads/postgresql.md
       - workloads/postgresql-backups.md

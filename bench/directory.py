@@ -12,6 +12,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -29,6 +30,7 @@ PATH = "/srv/files"  # in each node's own mount namespace
 ADDRESSES = {"a": "10.78.0.1", "b": "10.78.0.2"}
 WAIT_S = 3600.0
 IDLE_S = 60.0
+INTERVAL_S = 0.3  # between two new files
 
 
 class Node:
@@ -191,10 +193,14 @@ def _measure_copier(source: Node, target: Node, samples: int) -> None:
 
 def _measure_latency(source: Path, target: Path, samples: int) -> float:
     """Return the 99th percentile of the time until a new file has arrived. The files are removed afterwards."""
-    times_s, names = [], [f"new-{time.time_ns()}-{number}" for number in range(samples)]
-    for name in names:
-        (source / name).write_bytes(os.urandom(10**6))
-        times_s.append(_time(partial(_await, (target / name).exists)))
+    names = [f"new-{time.time_ns()}-{number}" for number in range(samples)]
+    with ThreadPoolExecutor(samples) as waiters:
+        arrivals = []
+        for name in names:
+            (source / name).write_bytes(os.urandom(10**6))
+            arrivals.append(waiters.submit(_time, partial(_await, (target / name).exists)))
+            pause(INTERVAL_S)
+        times_s = [arrival.result() for arrival in arrivals]
     for name in names:
         (source / name).unlink()
     return sorted(times_s)[(99 * samples - 1) // 100]
@@ -207,7 +213,7 @@ def _time(call: Callable[[], object]) -> float:
 
 
 def _await(condition: Callable[[], object]) -> None:
-    assert wait_until(condition, WAIT_S, 0.005)
+    assert wait_until(condition, WAIT_S, 0.02)
 
 
 def _run(*words: str) -> None:

@@ -1,4 +1,4 @@
-"""The failure table: what a client sees of each failure in five setups, under Standfast, keepalived and Patroni.
+"""The failure table: what a client sees of each failure in six setups, under Standfast, keepalived and Patroni.
 
 Requires root. All columns run at the same time, each in its own process and lab.
 `STANDFAST_BENCH_PARTS=postgresql,standfast,hang,pause` selects setups, managers and failures; all of a kind run if none

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from tests.fencing.rack import OFF_DELAY_S, build_device_command
 from tests.manual.pages import read_example
-from tests.scorecard import protocols
+from tests.scorecard import protocols, shop
 from tests.scorecard.workloads import WORKLOADS, Workload
 
 ANSWER_S_MAX = 1.0  # a hung server accepts connections, so this is the resolution of an outage
@@ -42,6 +42,7 @@ class Setup(NamedTuple):
     has_bmcs: bool = False
     has_uplink: bool = False
     default_route: str = "via 10.1.4.254"
+    arrange: str = ""  # prepares a healthy cluster for the next failure
     begin_batch: str = ""  # leaves work open for a power cut
     use_space: str = ""  # writes until the server needs more room on its disk
     slow_down_stop: str = ""  # makes the next clean stop of the server take SLOW_STOP_S
@@ -153,6 +154,28 @@ POSTGRESQL = Setup(
     use_space=_WRITE_WAL,
     targets_s={"hang": 10, "hung-data-disk": 45},
 )
+STACK = Setup(
+    name="stack",
+    title="A web application",
+    description="Three nodes without a fence device, each with one disk, run the "
+    "[guide's stack](../workloads/web-application.md). The active node also has the database's primary. "
+    "Each request stores an upload, a member in Redis and a row. Only the rows are checked for losses, because a "
+    "failure loses the last uploads and members by design.",
+    nodes=3,
+    workload=_SERVERS["postgresql"]._replace(
+        name="shop",
+        service="shop",
+        address=shop.ADDRESS,
+        port=443,
+        request=protocols.NumberedWrites(shop.store_in_shop),
+        prepare=shop.INSTALL,
+        recipe=shop.read_commands("stack-database", "stack-service", "stack-certificate"),
+        unit="",
+    ),
+    virtual_ip=shop.ADDRESS,
+    reaction_s=45,
+    arrange="standfast service move postgresql $(hostname) --wait",
+)
 POWER = Setup(
     name="power",
     title="A service with power fencing",
@@ -186,4 +209,4 @@ WATCHDOG = POWER._replace(
     has_watchdogs=True,
     has_bmcs=False,
 )
-SETUPS = (ADDRESS, GATEWAY, POSTGRESQL, WATCHDOG, POWER)
+SETUPS = (ADDRESS, GATEWAY, POSTGRESQL, STACK, WATCHDOG, POWER)

@@ -73,6 +73,9 @@ class FailureTrial(ExitStack):
         lab, outcome, reason = None, None, ""
         try:
             lab = self.prepare()
+            if self._setup.arrange:
+                lab.run_script(lab.list_holders()[0], self._setup.arrange)
+                lab.wait_until_healthy(RESET_S_MAX)
             outcome = _Measurement(lab, self._manager, failure, notes).run()
         except LAB_ERRORS as error:
             reason = f"{type(error).__name__}: {error}".splitlines()[0]
