@@ -4,6 +4,8 @@ The other rules of the explorer do not apply, because such a service rightly wai
 service runs again once every fault is repaired.
 """
 
+from random import Random
+
 import pytest
 from tests.simulation.explorer.clusters import WEB
 from tests.simulation.explorer.fingerprint import compute_fingerprint
@@ -68,12 +70,16 @@ def repair(world):
     return world if find_server(world) else take_step(world, "wait")
 
 
+def list_next_steps(world):
+    return (*(step for step in list_steps(world) if step.startswith(VERBS)), *OWN_STEPS)
+
+
 def search(layout, workload, start, depth):
     level, seen = [run_steps(layout, workload, start)], set()
     for _ in range(depth):
         worlds, level = level, []
         for before in worlds:
-            for step in (*(step for step in list_steps(before) if step.startswith(VERBS)), *OWN_STEPS):
+            for step in list_next_steps(before):
                 try:
                     world = take_step(before, step)
                     if (fingerprint := compute_fingerprint(world)) not in seen:
@@ -117,6 +123,26 @@ def test_service_runs_only_where_its_data_are(layout, workload, steps, server):
 )
 def test_no_sequence_serves_old_data(layout, workload, depth):
     search(layout, workload, "", depth)
+
+
+@pytest.mark.parametrize("workload", [FENCED, UNFENCED])
+@pytest.mark.parametrize("layout", ["two", "three"])
+@pytest.mark.parametrize(
+    "seeds", [range(2), pytest.param(range(2, 50), marks=pytest.mark.long)], ids=["few", "many"]
+)
+def test_no_long_random_sequence_serves_old_data(layout, workload, seeds):
+    for chance in map(Random, seeds):
+        world, steps = ExploredWorld(layout, workload), []
+        try:
+            for _ in range(25):
+                steps.append(chance.choice(list_next_steps(world)))
+                world = take_step(world, steps[-1])
+                if chance.random() < 0.2:
+                    steps.append("repair")
+                    world = repair(world)
+                    assert find_server(world), "D2: web stays stopped"
+        except AssertionError as error:
+            raise AssertionError(f"{error} after: {'; '.join(steps)}") from error
 
 
 @pytest.mark.parametrize(
