@@ -1,7 +1,7 @@
 """The systemd units that are enabled or masked on a diskless node, so that the cluster starts quickly.
 
 Pure. Source: systemd.unit(5), systemd.generator(7), systemd.resource-control(5), systemd-udev-trigger.service(8),
-journald.conf(5), systemd.mount(5), make-ssl-cert(8).
+journald.conf(5), systemd.mount(5), tmpfiles.d(5), make-ssl-cert(8).
 """
 
 ETC = "etc/systemd"
@@ -128,7 +128,12 @@ Type=oneshot
 RemainAfterExit=yes
 ExecStart=/usr/sbin/make-ssl-cert generate-default-snakeoil
 """
+_ASSET_TAGS = """\
+# An asset tag may be the machine's secret, and the kernel lets every user read it.
+z /sys/devices/virtual/dmi/id/*_asset_tag 0400
+"""
 FILES = {
+    "etc/tmpfiles.d/standfast-secret.conf": _ASSET_TAGS,
     # A node has its own keys from its boot server; without them, there is nothing to start.
     f"{ETC}/system/ssh.service.d/standfast.conf": "[Unit]\nConditionPathExistsGlob=/etc/ssh/ssh_host_*_key\n",
     f"{ETC}/system/systemd-journal-upload.service.d/standfast.conf": _UPLOADS,
