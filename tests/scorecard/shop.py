@@ -73,9 +73,9 @@ fi
 
 
 def read_commands(*examples: str) -> str:
-    """Return a script with the guide's commands, in which each question is answered with yes."""
+    """Return a script with the guide's commands. Only the adoption asks a question, which is answered with yes."""
     lines = "\n".join(map(read_example, examples)).replace("\\\n", "").splitlines()
-    return "\n".join(line + " --yes" * ("service check" not in line) for line in lines if line)
+    return "\n".join(line + " --yes" * ("service adopt" in line) for line in lines if line)
 
 
 def store_in_shop(server: socket, number: int) -> int:

@@ -8,6 +8,10 @@ from msgspec.structs import replace
 from standfast.resources.resource import ResourceNode, iter_subtree
 
 COPIED_PATHS = "copied_paths"  # for redis: the paths of its service's directory resources, one on each line
+HAS_APPLICATION = (
+    "has_application"  # for redis: its service also runs a program, which may be its only client
+)
+_APPLICATION_TYPES = ("systemd", "process", "script")
 
 
 def add_default_parameters(node: ResourceNode, service: ResourceNode) -> ResourceNode:
@@ -22,5 +26,7 @@ def add_default_parameters(node: ResourceNode, service: ResourceNode) -> Resourc
     if node.type.lower() == "redis":
         paths = [other.name for other in iter_subtree(service) if other.type.lower() == "directory"]
         defaults |= {COPIED_PATHS: "\n".join(paths)} if paths else {}
+        if any(other.type.lower() in _APPLICATION_TYPES for other in iter_subtree(service)):
+            defaults[HAS_APPLICATION] = "1"
     missing = {name: value for name, value in defaults.items() if not node.get(name)}
     return replace(node, parameters=tuple((dict(node.parameters) | missing).items())) if missing else node

@@ -270,6 +270,21 @@ def test_one_that_refuses_everybody_is_reported(bench: Bench) -> None:
     assert (status, "warning: redis:one refuses all clients" in text) == (0, True)
 
 
+@pytest.mark.parametrize(
+    ("edit", "copied_paths", "address"),
+    [("/^requirepass/d", "", "127.0.0.1"), ("", "/mnt", "127.0.0.1"), ("", "", ADDRESS)],
+)
+def test_cache_of_an_application_keeps_its_configured_address(
+    bench: Bench, edit, copied_paths, address
+) -> None:
+    shell(bench, f"sed -i '{edit}' /etc/redis/redis.conf")
+    given = REDIS | {"has_application": "1", "copied_paths": copied_paths}
+    start(bench, **given)
+    assert shell(bench, f"redis-cli -h {address} -a secret ping 2>/dev/null") == "PONG\n"
+    status, text = bench.agent("redis", "status", **given)
+    assert (status, "warning" in text) == (0, False)
+
+
 def test_one_that_refuses_connections_briefly_passes_its_monitor(bench: Bench) -> None:
     bench.agent("redis", "start", **REDIS)
     commands = "echo config set port 0; sleep 2; echo config set port 6379"

@@ -44,7 +44,7 @@ from standfast.agents.servers.redis_persistence import AofAccess, Persistence, f
 from standfast.agents.servers.server_process import Command, find_main_pid, has_main_process_ended
 from standfast.agents.servers.unit_environment import build_rlimit_at_least
 from standfast.linux.file_replacement import remove_file
-from standfast.resources.default_parameters import COPIED_PATHS
+from standfast.resources.default_parameters import COPIED_PATHS, HAS_APPLICATION
 from standfast.wire.agent_calls import CHECKS
 from standfast.wire.paths import quote_file_name
 from standfast.wire.resource_state import ResourceState
@@ -95,6 +95,15 @@ def _is_in_copied_directory(env: Mapping[str, str]) -> bool:
     )
 
 
+def _choose_addresses(env: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the addresses that replace the configured `bind`. An application's own cache keeps that. Raises OSError."""
+    if parameter(env, HAS_APPLICATION) and (
+        _read_persistence(env).refuses_remote_clients or _is_in_copied_directory(env)
+    ):
+        return ()
+    return server_agent.get_service_addresses(env)
+
+
 def _build_command(env: Mapping[str, str], _out: TextIO) -> Command:
     config = _find_config_file(env)
     make = _detect_redis_or_valkey(config)
@@ -107,11 +116,10 @@ def _build_command(env: Mapping[str, str], _out: TextIO) -> Command:
             Exit.NOT_INSTALLED, f'directory "{data}" does not exist on this node; is its file system mounted?'
         )
     try:
-        logs = _read_persistence(env).logs
+        logs, addresses = _read_persistence(env).logs, _choose_addresses(env)
     except OSError as error:
         raise OperationError(Exit.GENERIC, f"cannot read {error.filename}: {error.strerror}") from None
     server_agent.create_run_directory(str(_locate_pid_file(env).parent), user)
-    addresses = server_agent.get_service_addresses(env)
     words = (
         *(
             program,

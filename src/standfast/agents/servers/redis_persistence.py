@@ -47,6 +47,7 @@ _DEFAULTS = {
     "dbfilename": "dump.rdb",
     "logfile": "",
     "requirepass": "",
+    "protected-mode": "yes",
 }
 
 
@@ -66,6 +67,8 @@ class Persistence:
         settings = _DEFAULTS | dict(_read_directives(Path(config), ())) | parse_options(options)
         self.is_aof_configured = settings["appendonly"].lower() == "yes"
         self.password = settings["requirepass"]
+        has_login = self.password or "aclfile" in settings or "user" in settings
+        self.refuses_remote_clients = settings["protected-mode"].lower() == "yes" and not has_login
         self.directory = Path("/", settings["dir"]) if pid is None else Path(f"/proc/{pid}/cwd").readlink()
         self.logs = (str(self.directory / settings["logfile"]),) if settings["logfile"] else ()
         self.aof_name = settings["appendfilename"]

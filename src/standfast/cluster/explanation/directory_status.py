@@ -40,7 +40,7 @@ def list_directory_states(state: ClusterState, service: ServiceName) -> Iterator
                     for node, report in reports.items()
                     for batch in report.set_aside
                 ),
-                problem=f"files of {path} that the service does not have were set aside: {', '.join(places)}",
+                problem=f"files in {path} that differed from the service's were set aside: {', '.join(places)}",
                 remedy="restore or drop them with: standfast directory set-aside",
             )
 

@@ -193,6 +193,11 @@ def _map_interrupted_dependencies(after: ClusterState, interrupted: Collection[s
 def _plan_services(state: ClusterState, forecast: RequestForecast) -> Iterator[ServicePlan]:
     """Yield a plan for each affected service, in the order of their first actions."""
     handovers = Handovers(forecast.activated)
+    first_copied = {  # the nodes have not yet reported what these directories contain
+        directory.service: path
+        for path, directory in reversed(dict(get_directories(forecast.after.config)).items())
+        if path not in state.directories and state.service(directory.service) is None
+    }
     for name, actions in group_by_service(forecast.actions).items():
         record = state.service(name)
         if all(action.action is Action.CHANGE for action in actions):
@@ -203,6 +208,10 @@ def _plan_services(state: ClusterState, forecast: RequestForecast) -> Iterator[S
             is_running = record is not None and record.state is ServiceState.STARTED
             if planned.outage_ms and (name in forecast.in_transition or not is_running):
                 planned = replace(planned, outage_ms=None, is_bound=False)
+            if planned.after and name in first_copied:
+                planned = replace(
+                    planned, because=f"unless another node has more data in {first_copied[name]}"
+                )
             activated = find_by_name(forecast.activated, name) if planned.after else None
             holders = () if activated is None else islice(handovers.find_holders(activated), NAMES_SHOWN)
             yield replace(planned, waits_for=tuple(holder.name for holder in holders))
@@ -307,9 +316,6 @@ def _list_manual_steps(state: ClusterState, forecast: RequestForecast, renames: 
             f"make sure that nobody uses {_abbreviate_names(added)} yet: an instance that was started manually or at "
             "boot is stopped first"
         )
-    for path, directory in get_directories(forecast.after.config).items():
-        if directory.service in added:
-            yield f"check {path} on each node: {directory.service} first starts where that has the most data"
     yield from _list_deferred_changes(state, forecast.after)
     for record in forecast.after.services:
         if _is_changed(state, record) and (wait := describe_stranding(record, forecast.after)):

@@ -6,6 +6,7 @@ directory of a confined thread.
 
 import filecmp
 import os
+import re
 import shutil
 import time
 from collections.abc import Iterator
@@ -13,6 +14,7 @@ from pathlib import Path
 from stat import S_ISDIR, S_ISLNK, S_ISREG
 
 from standfast.linux.file_replacement import sync_directory
+from standfast.linux.files import read_file
 from standfast.linux.programs import run_program
 from standfast.node.directories.confinement import CopyError
 from standfast.node.directories.rsync import ATTRIBUTES
@@ -24,6 +26,12 @@ WORK = Path(f"{IDENTITY_FILE}.pass")  # exists only during a pass, and after an 
 REPLACED = WORK / "replaced"
 RESERVE_BYTES_MAX = 1024**3
 _NAME_BYTES_MAX = 255
+# The header, the auxiliary fields and the checksum, without any database. Source: Redis, rdb.c.
+_EMPTY_REDIS_SNAPSHOT = re.compile(
+    rb"(?:REDIS|VALKEY)[0-9]+(?:\xfa[\x01-\x1f][-a-z]+(?:\xc0.|\xc1..|\xc2.{4}|[\x01-\x1f][.0-9]+))*\xff.{8}",
+    re.DOTALL,
+)
+_EMPTY_SNAPSHOT_BYTES_MAX = 200
 
 
 def has_room(path: Path, size: int) -> bool:
@@ -61,7 +69,7 @@ def sort_replaced_files(table: VersionTable, history: History, shelf: Path, node
     for path, status in iter_files(REPLACED):
         note, file = table.get_note(path), REPLACED / os.fsdecode(path)
         is_covered = note is not None and note.version == get_version(status) and note.is_covered_by(history)
-        if is_covered or _is_unchanged(file, status, path):
+        if is_covered or _is_unchanged(file, status, path) or _is_empty_redis_snapshot(file, status):
             file.unlink()
         else:
             kept.append(path)
@@ -137,6 +145,14 @@ def _merge_tree(source: Path, target: Path, suffix: str) -> list[Path]:
         os.link(source, chosen, follow_symlinks=False)
         source.unlink()
     return [] if chosen == target else [chosen]
+
+
+def _is_empty_redis_snapshot(file: Path, status: os.stat_result) -> bool:
+    """The Redis that a package starts on each new node saves one when the cluster stops it."""
+    is_small = (
+        file.suffix == ".rdb" and S_ISREG(status.st_mode) and status.st_size <= _EMPTY_SNAPSHOT_BYTES_MAX
+    )
+    return is_small and _EMPTY_REDIS_SNAPSHOT.fullmatch(read_file(file)) is not None
 
 
 def _is_unchanged(file: Path, status: os.stat_result, path: bytes) -> bool:

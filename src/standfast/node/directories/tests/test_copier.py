@@ -274,6 +274,21 @@ async def test_file_that_only_the_third_copy_has_received_is_set_aside(site, a, 
 
 
 @on_site
+async def test_redis_snapshot_on_a_new_standby_is_set_aside_only_if_it_has_a_key(site, a, b):
+    header = (
+        b"REDIS0010\xfa\x09redis-ver\x067.0.15\xfa\x0aredis-bits\xc0@\xfa\x05ctime\xc2\x8a\xff\x0ak"
+        b"\xfa\x08used-mem\xc2\xd8\x1d\x0e\x00\xfa\x08aof-base\xc0\x00"
+    )
+    filled = header + b"\xfe\x00\xfb\x01\x00\x00\x01k\x01v\xffchecksum"
+    (a.top / "dump.rdb").write_bytes(filled)
+    (b.top / "dump.rdb").write_bytes(header + b"\xffchecksum")
+    (b.top / "other.rdb").write_bytes(filled)
+    await site.serve(a, b)
+    await site.settle(a, b)
+    assert b.read_set_aside() == {"other.rdb": filled}
+
+
+@on_site
 async def test_standby_is_repaired_and_its_own_files_are_set_aside(site, a, b):
     """lsyncd/lsyncd#142, a file deleted on the target, and #660, directories left behind."""
     for name in ("one", "two", "three", "tree/deep/file"):
