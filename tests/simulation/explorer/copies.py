@@ -20,6 +20,7 @@ class Copy:
         self.files = files  # None: it has no identity
         self.has_contents = bool(files)
         self.is_cut = False  # its copier reaches no other
+        self.is_full = False  # it refuses every pass, and the owner knows that
         self.restart(None, CopyPhase.IDLE)
 
     def restart(self, incarnation, phase: CopyPhase) -> None:
@@ -104,7 +105,10 @@ class Copies:
             is_intact=copy.files is not None,
             size=int(copy.has_contents),
             term=term,
-            links=tuple(LinkStatus(node=node, synced_ms=ms) for node, ms in sorted(copy.synced_ms.items())),
+            links=tuple(
+                LinkStatus(node=node, synced_ms=ms, problem="refused" * self.of[node].is_full)
+                for node, ms in sorted(copy.synced_ms.items())
+            ),
             changed_ms=copy.changed_ms,
             stopped_ms=copy.stopped_ms,
         )
@@ -151,7 +155,7 @@ class Copies:
         copy = self.of[machine.name]
         is_idle = machine.daemon and copy.phase in (CopyPhase.IDLE, CopyPhase.STOPPED)
         is_linked = self._world.are_connected(source, machine) and not (
-            copy.is_cut or self.of[source.name].is_cut
+            copy.is_cut or copy.is_full or self.of[source.name].is_cut
         )
         return bool(is_idle and is_linked and (copy.order.source, copy.order.term) == (source.name, term))
 

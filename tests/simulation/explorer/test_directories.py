@@ -112,6 +112,16 @@ def test_service_runs_only_where_its_data_are(layout, workload, steps, server):
     assert find_server(run_steps(layout, workload, steps)) == server
 
 
+def test_copy_that_refuses_the_changes_takes_over_after_a_failure_but_gets_no_move():
+    world = run_steps("two", FENCED, "")
+    world.copies.of["node1"].is_full = True
+    world.finish_step()
+    generation = world.console.state.service(WEB).generation
+    world = take_step(world, "move-web")
+    assert (find_server(world), world.console.state.service(WEB).generation) == ("node2", generation)
+    assert find_server(take_step(world, "power-loss 2")) == "node1"
+
+
 @pytest.mark.parametrize("workload", [FENCED, UNFENCED])
 @pytest.mark.parametrize(
     ("layout", "depth"),

@@ -116,9 +116,13 @@ def explain_unusable_copy(state: ClusterState, directory: Directory, node: str) 
         return f"may be older than that on {record.owner}"
     source = reports.get(record.owner, CopyReport(path=directory.path, is_intact=True))
     is_present = record.owner in _list_member_names(state) and source.is_intact
-    if is_present and find_holder(state, directory) != record.owner and node not in source.complete:
-        return f"lacks the last changes on {record.owner}"
-    return ""
+    if not is_present or node in source.complete:
+        return ""
+    if problem := next((link.problem for link in source.links if link.node == node), ""):
+        return f"does not receive the changes on {record.owner}: {problem}"  # so a last pass would fail too
+    return (
+        "" if find_holder(state, directory) == record.owner else f"lacks the last changes on {record.owner}"
+    )
 
 
 def index_unusable_copies(state: ClusterState) -> dict[tuple[ServiceName, NodeId], str]:

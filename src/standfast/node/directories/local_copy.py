@@ -1,6 +1,7 @@
 """One node's copy of a directory: its identity, its notes and the threads that work in it."""
 
 import asyncio
+import errno
 import os
 import shutil
 import sqlite3
@@ -50,6 +51,8 @@ def describe_failure(error: Exception) -> str:
     if isinstance(error, OSError) and error.strerror:
         name = os.fsdecode(error.filename) if isinstance(error.filename, bytes) else error.filename
         text = f"{name}: {error.strerror}" if name else error.strerror
+        if name and error.errno == errno.ENAMETOOLONG:
+            text = f"the path that begins with {str(name)[:100]} is too long to be copied, so shorten it"
     return collapse_to_line(text.encode(errors="backslashreplace").decode(), 300)
 
 

@@ -18,14 +18,13 @@ from standfast.linux.files import read_file
 from standfast.linux.programs import run_program
 from standfast.node.directories.confinement import CopyError
 from standfast.node.directories.rsync import ATTRIBUTES
-from standfast.node.directories.tracker import read_status
+from standfast.node.directories.tracker import NAME_BYTES_MAX, read_status
 from standfast.node.directories.versions import History, VersionTable, get_version
 from standfast.wire.directories import IDENTITY_FILE, SetAside
 
 WORK = Path(f"{IDENTITY_FILE}.pass")  # exists only during a pass, and after an interrupted one
 REPLACED = WORK / "replaced"
 RESERVE_BYTES_MAX = 1024**3
-_NAME_BYTES_MAX = 255
 # The header, the auxiliary fields and the checksum, without any database. Source: Redis, rdb.c.
 _EMPTY_REDIS_SNAPSHOT = re.compile(
     rb"(?:REDIS|VALKEY)[0-9]+(?:\xfa[\x01-\x1f][-a-z]+(?:\xc0.|\xc1..|\xc2.{4}|[\x01-\x1f][.0-9]+))*\xff.{8}",
@@ -136,7 +135,7 @@ def _merge_tree(source: Path, target: Path, suffix: str) -> list[Path]:
     while chosen.exists(follow_symlinks=False):
         ending = os.fsencode(f"{suffix}{f'.{number}' if number else ''}")
         chosen = target.with_name(
-            os.fsdecode(os.fsencode(target.name)[: _NAME_BYTES_MAX - len(ending)] + ending)
+            os.fsdecode(os.fsencode(target.name)[: NAME_BYTES_MAX - len(ending)] + ending)
         )
         number += 1
     if is_directory:

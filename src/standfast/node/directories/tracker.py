@@ -16,6 +16,7 @@ from standfast.node.directories.versions import VersionTable
 from standfast.wire.directories import IDENTITY_FILE
 
 OWN_PREFIX = os.fsencode(IDENTITY_FILE)  # of the copier's own names at the top of a directory
+NAME_BYTES_MAX = 255
 OPEN_FILE_DELAY_MS = 2000  # a file that is being written is sent when it is closed, or after this time
 
 _MOVES = flags.CREATE | flags.DELETE | flags.MOVED_FROM | flags.MOVED_TO
@@ -33,7 +34,8 @@ def read_status(path: bytes) -> os.stat_result | None:
     try:
         status = os.lstat(path)
     except OSError as error:
-        if error.errno in GONE:
+        # The journal of a database with a long name has a name that cannot exist.
+        if error.errno in GONE or len(path.rpartition(b"/")[2]) > NAME_BYTES_MAX:
             return None
         raise
     return status if S_ISREG(status.st_mode) or S_ISDIR(status.st_mode) or S_ISLNK(status.st_mode) else None
@@ -152,6 +154,7 @@ class Tracker:
             watch = int(self._inotify.add_watch(directory or b".", _WATCHED))
         except OSError as error:
             if error.errno != errno.ENOSPC:
+                error.filename = directory
                 raise
             self.lacks_watches = True
             return -1

@@ -289,6 +289,15 @@ async def test_redis_snapshot_on_a_new_standby_is_set_aside_only_if_it_has_a_key
 
 
 @on_site
+async def test_database_whose_name_leaves_no_room_for_a_journal_is_copied(site, a, b):
+    await site.serve(a, b)
+    await site.settle(a, b)
+    (a.top / ("d" * 253)).write_bytes(b"SQLite format 3\0".ljust(4096, b"\0"))
+    await site.settle(a, b)
+    assert b.read_files() == a.read_files() != {}
+
+
+@on_site
 async def test_standby_is_repaired_and_its_own_files_are_set_aside(site, a, b):
     """lsyncd/lsyncd#142, a file deleted on the target, and #660, directories left behind."""
     for name in ("one", "two", "three", "tree/deep/file"):
