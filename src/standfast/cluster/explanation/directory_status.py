@@ -73,7 +73,9 @@ def _describe_copies(state: ClusterState, directory: Directory, base: ResourceSt
             parts.append(ResourcePart(node, "copying", f"{link.percent}% copied", lag_s=link.lag_s))
         else:
             word = "unusable" if report else "offline"
-            parts.append(ResourcePart(node, word, cause or why, has_failed=True, lag_s=link.lag_s))
+            parts.append(
+                ResourcePart(node, word, (cause or why) if report else "", has_failed=True, lag_s=link.lag_s)
+            )
         # An absent node is a problem of its own, and a copy without a cause is about to catch up.
         is_late = bool(why) and (link.lag_s or 0) >= directory.max_lag_s and link.percent is None
         if report is not None and cause and (why or report.problem):

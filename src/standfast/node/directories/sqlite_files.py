@@ -7,6 +7,7 @@ import fcntl
 import os
 import shutil
 import sqlite3
+import time
 from contextlib import closing, suppress
 from pathlib import Path
 from stat import S_ISREG
@@ -21,12 +22,14 @@ BUSY_S = 2.0
 
 _HEADER = b"SQLite format 3\0"
 _PAGE_BYTES_MIN = 512
+_JOURNAL_HEADER_BYTES = 32  # they have a random value that each restart changes
+_TIME_STEP_NS = 50_000_000  # a second write within this time may leave a file's times unchanged
 _SHARED_LOCK = (510, 0x40000002)  # the length and start of the bytes on which readers hold a lock
 _OPEN_FLAGS = os.O_RDONLY | os.O_NONBLOCK  # the file may have been replaced with a pipe
 
 
 class DatabaseBusyError(Exception):
-    """The application holds a lock that excludes readers."""
+    """The application holds a lock that excludes readers, and keeps writing."""
 
 
 def is_database(path: bytes, status: os.stat_result | None) -> bool:
@@ -104,12 +107,42 @@ def _back_up(path: bytes, target: Path) -> bool:
             if name.startswith(("SQLITE_CORRUPT", "SQLITE_NOTADB")):
                 return False
             if name.startswith("SQLITE_BUSY"):
-                raise DatabaseBusyError from error
+                _recover_copy_of_files(path, target)
+                break
             if mode == "rw":
                 raise OSError(0, str(error), path) from error
         else:
             break
     return True
+
+
+def _recover_copy_of_files(path: bytes, target: Path) -> None:
+    """Copy a locked database as a crash would have left it, and recover the copy. Raises OSError, DatabaseBusyError.
+
+    The files belong together if the main one was not written meanwhile, and no journal was restarted.
+    """
+    copies = {path + suffix: Path(f"{target}{suffix.decode()}") for suffix in (b"", *JOURNALS)}
+
+    def identify() -> tuple[int, list[bytes]]:
+        heads = []
+        for name in filter(read_status, copies):
+            with os.fdopen(os.open(name, _OPEN_FLAGS), "rb") as file:
+                heads.append(file.read(_JOURNAL_HEADER_BYTES))
+        return os.lstat(path).st_ctime_ns, heads
+
+    before = identify()
+    if abs(time.time_ns() - before[0]) < _TIME_STEP_NS:
+        raise DatabaseBusyError
+    try:
+        for name in filter(read_status, copies):
+            shutil.copyfile(name, copies[name])
+        if identify() != before:
+            raise DatabaseBusyError
+        with closing(sqlite3.connect(target)) as copy:
+            copy.execute("PRAGMA schema_version").fetchall()
+    finally:
+        for suffix in COMPANIONS:
+            Path(f"{target}{suffix.decode()}").unlink(missing_ok=True)
 
 
 def _connect(path: bytes, mode: str) -> sqlite3.Connection:

@@ -5,6 +5,7 @@ import os
 import shutil
 import sqlite3
 import subprocess
+import sys
 from contextlib import asynccontextmanager, closing, suppress
 from functools import wraps
 from pathlib import Path
@@ -15,6 +16,7 @@ from standfast.node.directories.channel import Channel, Commit, Hello, connect, 
 from standfast.node.directories.confinement import CopyError
 from standfast.node.directories.directory_worker import DirectoryWorker
 from standfast.node.directories.local_copy import FAILURES
+from standfast.node.directories.sqlite_files import write_snapshot
 from standfast.node.directories.versions import Identity
 from standfast.wire.directories import (
     IDENTITY_FILE,
@@ -295,6 +297,23 @@ async def test_database_whose_name_leaves_no_room_for_a_journal_is_copied(site, 
     (a.top / ("d" * 253)).write_bytes(b"SQLite format 3\0".ljust(4096, b"\0"))
     await site.settle(a, b)
     assert b.read_files() == a.read_files() != {}
+
+
+@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
+def test_database_with_an_exclusive_lock_is_copied_with_its_committed_rows(tmp_path, monkeypatch, mode):
+    statements = (
+        f"PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = {mode}; PRAGMA cache_size = 1; CREATE TABLE t (n); "
+        "INSERT INTO t VALUES (1); BEGIN; INSERT INTO t VALUES (zeroblob(1000000))"
+    )
+    script = "import sqlite3, sys; (d := sqlite3.connect('app.db')).executescript(sys.argv[1]); print(); sys.stdin.read()"
+    monkeypatch.chdir(tmp_path)
+    command = (sys.executable, "-uc", script, statements)
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as program:
+        program.stdout.readline()
+        write_snapshot(b"app.db", tmp_path / "copy")
+    assert [file.name for file in tmp_path.glob("copy*")] == ["copy"]
+    with closing(sqlite3.connect("copy")) as copy:
+        assert copy.execute("SELECT * FROM t, pragma_integrity_check").fetchall() == [(1, "ok")]
 
 
 @on_site
