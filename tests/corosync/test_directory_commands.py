@@ -50,3 +50,15 @@ def test_adoption_creates_a_service_whose_data_follow(pair):
     adopt = f"standfast service adopt wiki --address {ADDRESS} --create --requires quorum --yes"
     second.must(*adopt.split(), timeout_s=WAIT_S)
     check_move("wiki", second, first)
+
+
+def test_directories_that_are_filled_on_different_nodes_start_on_the_fuller_one(pair):
+    first, second = pair
+    first.write("/srv/cache/small", "x")
+    second.write("/srv/uploads/large", "large")
+    resources = "--resource directory path=/srv/cache --resource directory path=/srv/uploads"
+    first.must(
+        *f"standfast service create files requires=quorum --wait {resources}".split(), timeout_s=WAIT_S
+    )
+    eventually(first.seen("/srv/uploads/large").exists, within_s=WAIT_S)
+    eventually(lambda: "vapp1-" in first.run("standfast", "directory", "set-aside").stdout, within_s=WAIT_S)

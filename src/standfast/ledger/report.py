@@ -488,9 +488,8 @@ def _find_write_loss(interruption: Interruption, lines: Sequence[LedgerLine], un
     event = REPLICATION_CHANGED if is_primary(interruption.service) else CHANGES_MISSING
     first = bisect_left(lines, interruption.from_ms, key=attrgetter("at_ms"))
     end = bisect_right(lines, interruption.until_ms or until_ms, key=attrgetter("at_ms"))
-    return select_write_loss(
-        line.detail for line in lines[first:end] if (line.event, line.subject) == (event, clone)
-    )
+    found = [line.detail for line in lines[first:end] if (line.event, line.subject) == (event, clone)]
+    return "; ".join(dict.fromkeys(found)) if event == CHANGES_MISSING else select_write_loss(found)
 
 
 def select_write_loss(statements: Iterable[str]) -> str:

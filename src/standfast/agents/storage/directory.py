@@ -1,6 +1,7 @@
 """The directory resource: files that follow their service. The node's copier does the work; see node/directories."""
 
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import TextIO
 
@@ -8,6 +9,7 @@ from standfast.agents import contract
 from standfast.agents.contract import Exit, OperationError
 from standfast.conf.directories import normalize_path
 from standfast.linux.copier_client import call_copier
+from standfast.linux.files import read_file
 from standfast.linux.uncached_read import read_uncached
 from standfast.linux.waiting import retry
 from standfast.wire.directories import (
@@ -21,6 +23,7 @@ from standfast.wire.paths import PREFIX_VARIABLE
 
 START_S_MAX = 120.0
 STOP_S_MAX = 120.0
+RESTORE_S_MAX = 10.0  # how long the copier may take to write a deleted identity again
 COPIER_S_MAX = 15.0  # how long the daemon may take to start or replace the copier
 
 
@@ -67,8 +70,12 @@ def _status(env: Mapping[str, str], _out: TextIO) -> None:
     path, serving_file = _locate(env)
     if not serving_file.exists():
         raise OperationError(Exit.NOT_RUNNING, "it is not started on this node")
+    if problem := read_file(serving_file).decode(errors="replace"):  # nothing is sent, so the copies grow old
+        raise OperationError(Exit.GENERIC, problem)
     try:
-        read_uncached(Path(path, IDENTITY_FILE))
+        wait_s = min(RESTORE_S_MAX, contract.time_left_s(env) / 2)
+        read = partial(read_uncached, Path(path, IDENTITY_FILE))
+        retry(read, lambda error: isinstance(error, FileNotFoundError), wait_s, 0.2)
     except OSError as error:
         raise OperationError(
             Exit.GENERIC,

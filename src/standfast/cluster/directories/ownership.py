@@ -37,6 +37,7 @@ In either case the other side's files are set aside; node/directories/versions.p
 Part of `apply`. See also docs/dev/decisions/directories.md.
 """
 
+from collections import Counter
 from collections.abc import Mapping
 
 from msgspec import json
@@ -102,7 +103,7 @@ def explain_unusable_copy(state: ClusterState, directory: Directory, node: str) 
     if own is None:
         return "has not been checked yet"
     if record is None:
-        return _explain_refused_first_owner(directory, reports, node)
+        return _explain_refused_first_owner(state, directory, node)
     if not own.is_intact and not (record.is_declared and node == record.owner):
         return "is missing, incomplete or unreadable"
     if not known.is_verified:
@@ -111,7 +112,11 @@ def explain_unusable_copy(state: ClusterState, directory: Directory, node: str) 
     if node == record.owner:
         return ""
     if node not in list_followers(known):
-        return f"is older than that on {record.owner}"
+        return (
+            "is not trusted in maintenance mode"
+            if state.maintenance
+            else f"is older than that on {record.owner}"
+        )
     if own.is_cut_off:
         return f"may be older than that on {record.owner}"
     source = reports.get(record.owner, CopyReport(path=directory.path, is_intact=True))
@@ -146,8 +151,9 @@ def index_older_copies(state: ClusterState) -> dict[ServiceName, dict[NodeId, st
         if service is None or service.owner is not None:
             continue
         last = "" if record or service.last_owner is None else state.name_of(service.last_owner)
+        sizes = _sum_sizes(state, directory.service)
         ranks = {
-            node: (node == last, report.newest, report.size)
+            node: (node == last, report.newest, sizes[node] * (record is None))
             for node, report in collect_reports(state, directory.path).items()
             if (record is None or any(report.newest)) and not explain_unusable_copy(state, directory, node)
         }
@@ -212,14 +218,24 @@ def _list_known_directories(state: ClusterState) -> list[Directory]:
     return [directory for path, directory in configured.items() if path in state.directories]
 
 
+def _sum_sizes(state: ClusterState, service: ServiceName) -> Counter[str]:
+    """Return the size of each node's data in all new directories of a service, which must start on one node."""
+    sizes = Counter[str]()
+    for directory in _list_known_directories(state):
+        for node, report in collect_reports(state, directory.path).items():
+            sizes[node] += report.size if directory.service == service else 0
+    return sizes
+
+
 def _list_member_names(state: ClusterState) -> set[str]:
     return {state.name_of(member.nodeid) for member in state.members}
 
 
-def _explain_refused_first_owner(directory: Directory, reports: Mapping[str, CopyReport], node: str) -> str:
+def _explain_refused_first_owner(state: ClusterState, directory: Directory, node: str) -> str:
+    reports, sizes = collect_reports(state, directory.path), _sum_sizes(state, directory.service)
     if absent := [other for other in directory.nodes if other not in reports]:
         return f"has not been compared with that on {' and '.join(absent)}"
-    filled = [other for other, report in reports.items() if report.size]
+    filled = [other for other, size in sizes.items() if size]
     return f"is empty, unlike that on {filled[0]}" if filled and node not in filled else ""
 
 

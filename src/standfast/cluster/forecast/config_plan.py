@@ -194,8 +194,8 @@ def _plan_services(state: ClusterState, forecast: RequestForecast) -> Iterator[S
     """Yield a plan for each affected service, in the order of their first actions."""
     handovers = Handovers(forecast.activated)
     first_copied = {  # the nodes have not yet reported what these directories contain
-        directory.service: path
-        for path, directory in reversed(dict(get_directories(forecast.after.config)).items())
+        directory.service
+        for path, directory in get_directories(forecast.after.config).items()
         if path not in state.directories and state.service(directory.service) is None
     }
     for name, actions in group_by_service(forecast.actions).items():
@@ -209,9 +209,7 @@ def _plan_services(state: ClusterState, forecast: RequestForecast) -> Iterator[S
             if planned.outage_ms and (name in forecast.in_transition or not is_running):
                 planned = replace(planned, outage_ms=None, is_bound=False)
             if planned.after and name in first_copied:
-                planned = replace(
-                    planned, because=f"unless another node has more data in {first_copied[name]}"
-                )
+                planned = replace(planned, because="unless another node has more data in its directories")
             activated = find_by_name(forecast.activated, name) if planned.after else None
             holders = () if activated is None else islice(handovers.find_holders(activated), NAMES_SHOWN)
             yield replace(planned, waits_for=tuple(holder.name for holder in holders))

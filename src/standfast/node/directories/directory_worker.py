@@ -319,6 +319,13 @@ class DirectoryWorker:
     async def _check_disk(self, *, must_reload: bool) -> None:
         """Read the copy again if it is no longer the one that was loaded."""
         copy, root = self._copy, await self._probe()
+        if root is None and self._root is not None and self._phase is CopyPhase.SERVING:
+            # A deployment with `rsync --delete` removes the identity, and a restore may replace it.
+            # A wipe gets time to end, and is not sent.
+            await asyncio.sleep(PROBE_S)
+            with suppress(*FAILURES):
+                await copy.run(partial(copy.restore_identity, self._root), is_new=True)
+            root = await self._probe()
         if self._root is None and root is not None and copy.identity is not None:
             self._root = root  # a pass has created it
         is_same = root == self._root and (root is not None or copy.identity is None)
@@ -336,6 +343,12 @@ class DirectoryWorker:
         except FAILURES as error:
             self._problem = describe_failure(error)
         self._root, self._is_loaded = root, True
+        with (
+            suppress(OSError),
+            self._serving_file.open("r+") as file,
+        ):  # for the monitor, if the service runs here
+            file.write(self._problem)
+            file.truncate()
         self._notify()
 
     def _set_phase(self, phase: CopyPhase) -> None:

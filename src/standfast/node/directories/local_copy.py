@@ -161,7 +161,7 @@ class LocalCopy:
 
     def describe_missing_identity(self) -> str:
         """Return the problem of a directory that has lost its identity."""
-        return f"{self.blank.path}/{IDENTITY_FILE} is missing; check that its disk is mounted"
+        return f"{self.blank.path}/{IDENTITY_FILE} is missing or is not this node's; check that its disk is mounted"
 
     def read_identity(self, directory: Path) -> Identity | None:
         """Return the stored identity if it is this copy's. Raises OSError."""
@@ -178,6 +178,14 @@ class LocalCopy:
         temporary.rename(IDENTITY_FILE)
         sync_directory(Path())
         self.identity = identity
+
+    def restore_identity(self, root: tuple[int, int]) -> None:
+        """Write a lost identity again, if the directory still has this device and inode, and is not empty."""
+        status, names = Path().stat(), (entry.name for entry in Path().iterdir())
+        has_files = any(name != "lost+found" and not name.startswith(IDENTITY_FILE) for name in names)
+        if self.identity and (status.st_dev, status.st_ino) == root and has_files:
+            self.store_identity(self.identity)
+            self.tracker.needs_scan = True
 
     def sort_replaced_files(self, history: History) -> None:
         """Empty the work directory of a pass, and set aside the files that `history` does not cover."""

@@ -1,6 +1,7 @@
 """The copier with real rsync, inotify and TLS. The test gives the orders that a cluster would."""
 
 import asyncio
+import io
 import os
 import shutil
 import sqlite3
@@ -12,6 +13,8 @@ from pathlib import Path
 
 import pytest
 
+from standfast.agents.contract import Exit
+from standfast.agents.storage import directory as directory_agent
 from standfast.node.directories.channel import Channel, Commit, Hello, connect, create_tls_context
 from standfast.node.directories.confinement import CopyError
 from standfast.node.directories.directory_worker import DirectoryWorker
@@ -28,6 +31,7 @@ from standfast.wire.directories import (
     locate_copy_state,
     locate_serving_file,
 )
+from standfast.wire.paths import PREFIX_VARIABLE
 
 pytestmark = pytest.mark.skipif(
     os.geteuid() != 0 or not shutil.which("rsync"), reason="needs root for a mount namespace, and rsync"
@@ -316,6 +320,29 @@ def test_database_with_an_exclusive_lock_is_copied_with_its_committed_rows(tmp_p
         assert copy.execute("SELECT * FROM t, pragma_integrity_check").fetchall() == [(1, "ok")]
 
 
+async def check_deployment(site, a, b, *, is_backup):
+    (a.top / "old").write_text("old")
+    await site.serve(a, b)
+    await site.settle(a, b)
+    (release := a.top.with_name("release")).mkdir()
+    (release / "new").write_text("new")
+    if is_backup:
+        shutil.copy(b.top / IDENTITY_FILE, release)
+    await (await asyncio.create_subprocess_exec("rsync", "-a", "--delete", f"{release}/", a.top)).wait()
+    await site.settle(a, b)
+    assert (b.read_files(), b.read_set_aside(), a.status.is_intact) == ({"new": b"new"}, {}, True)
+
+
+@on_site
+async def test_deployment_that_deletes_the_identity_is_copied(site, a, b):
+    await check_deployment(site, a, b, is_backup=False)
+
+
+@on_site
+async def test_restored_backup_with_another_nodes_identity_is_copied(site, a, b):
+    await check_deployment(site, a, b, is_backup=True)
+
+
 @on_site
 async def test_standby_is_repaired_and_its_own_files_are_set_aside(site, a, b):
     """lsyncd/lsyncd#142, a file deleted on the target, and #660, directories left behind."""
@@ -421,6 +448,11 @@ async def test_source_without_its_identity_sends_nothing_and_old_term_is_refused
     a.top.mkdir()
     await until(lambda: "is missing" in a.status.problem, lambda: a.status)
     assert (a.status.is_intact, b.read_files()) == (False, {"kept": b"kept"})
+    (a.top / IDENTITY_FILE).write_bytes((b.top / IDENTITY_FILE).read_bytes())
+    output, environment = io.StringIO(), {"OCF_RESKEY_path": str(a.top), PREFIX_VARIABLE: a.prefix}
+    assert directory_agent.main("status", environment, output) == Exit.GENERIC
+    assert "is not this node's" in output.getvalue()
+    (a.top / IDENTITY_FILE).unlink()
 
     await site.serve(b)
     a.top.rmdir()
