@@ -33,8 +33,8 @@ _SERVER_OPTION = re.compile(
     r"-[lptgoHAXSrRdIc]+e\.[A-Za-z]*|-@-1|--modify-window=-1|--timeout=[0-9]+"
     r"|--(server|delete|force|no-implied-dirs|no-r|no-relative|ignore-missing-args)"
 )
-# The log has names unescaped, but no name contains "//". That of a directory ends in "/".
-_LOGGED_FILE = re.compile(rb"//([-0-9/: ]+)_((?:[^/]++|/(?!/))*+)/?//\n")
+# The log has names unescaped, but no name contains "//". That of a directory ends in "/". It also has the deletions.
+_LOGGED_FILE = re.compile(rb"(?<!deleting  )//([-0-9/: ]+)_((?:[^/]++|/(?!/))*+)/?//\n")
 
 
 def require_rsync() -> None:

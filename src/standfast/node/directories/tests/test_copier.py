@@ -344,6 +344,15 @@ async def test_restored_backup_with_another_nodes_identity_is_copied(site, a, b)
 
 
 @on_site
+async def test_first_pass_that_deletes_a_file_needs_no_second_one(site, a, b):
+    (b.top / "earlier").touch()
+    b.before_commit.append(lambda: asyncio.get_running_loop().call_soon(b.before_commit.append, list))
+    await site.serve(a, b)
+    await until(lambda: any(link.synced_ms for link in a.status.links), lambda: a.status)
+    assert (b.read_files(), b.before_commit) == ({}, [list])
+
+
+@on_site
 async def test_standby_is_repaired_and_its_own_files_are_set_aside(site, a, b):
     """lsyncd/lsyncd#142, a file deleted on the target, and #660, directories left behind."""
     for name in ("one", "two", "three", "tree/deep/file"):
