@@ -62,3 +62,25 @@ def test_directories_that_are_filled_on_different_nodes_start_on_the_fuller_one(
     )
     eventually(first.seen("/srv/uploads/large").exists, within_s=WAIT_S)
     eventually(lambda: "vapp1-" in first.run("standfast", "directory", "set-aside").stdout, within_s=WAIT_S)
+
+
+def test_service_does_not_start_empty_while_the_node_with_its_data_cannot_copy_them(pair):
+    first, second = pair
+    first.write("/srv/mixed/upload", "upload")
+    first.write("/srv/mixed/main/PG_VERSION", "15")
+    first.must(
+        *[
+            "standfast",
+            "service",
+            "create",
+            "mixed",
+            "requires=quorum",
+            "--resource",
+            "directory",
+            "path=/srv/mixed",
+        ]
+    )
+    eventually(lambda: "PostgreSQL" in first.run("standfast", "status").stdout, within_s=WAIT_S)
+    assert not second.seen("/srv/mixed").exists()
+    first.must("rm", "-r", "/srv/mixed/main")
+    eventually(second.seen("/srv/mixed/upload").exists, within_s=WAIT_S)

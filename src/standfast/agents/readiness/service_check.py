@@ -28,6 +28,7 @@ Check = Callable[[Inspection], None]
 SOFTWARE_CHECKS: Mapping[str, Check] = {
     "apache": servers.check_apache,
     "cron": programs.check_command,
+    "directory": storage.check_copied_directory,
     "mariadb": databases.check_mysql,
     "mysql": databases.check_mysql,
     "named": servers.check_named,
@@ -69,7 +70,7 @@ IDLE_NODE_CHECKS: Mapping[str, Check] = {
 }
 """The checks that the owner leaves to the agents' monitors, except in the plan of an edit."""
 
-TYPES_WITHOUT_CHECK = frozenset(("directory", "endpoint", "hook", "service", "systemd"))
+TYPES_WITHOUT_CHECK = frozenset(("endpoint", "hook", "service", "systemd"))
 """The types that need nothing besides their `unit`, whose failure does not prevent a start, or that the copier checks."""
 
 

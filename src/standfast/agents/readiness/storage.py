@@ -271,3 +271,8 @@ def _require_file_system_support(check: Inspection, kind: str) -> None:
 
 def _list_file_system_types() -> list[str]:
     return Path("/proc/filesystems").read_text().split()
+
+
+def check_copied_directory(check: Inspection) -> None:
+    """Check a directory resource. The copier reports on its contents."""
+    require_installed(check, "rsync", "rsync")

@@ -235,6 +235,10 @@ def _explain_refused_first_owner(state: ClusterState, directory: Directory, node
     reports, sizes = collect_reports(state, directory.path), _sum_sizes(state, directory.service)
     if absent := [other for other in directory.nodes if other not in reports]:
         return f"has not been compared with that on {' and '.join(absent)}"
+    for sibling in (other for other in _list_known_directories(state) if other.service == directory.service):
+        for other, report in collect_reports(state, sibling.path).items():
+            if report.problem and other in directory.nodes:  # its size is unknown, and may be the largest
+                return f"cannot be compared with {sibling.path} on {other}: {report.problem}"
     filled = [other for other, size in sizes.items() if size]
     return f"is empty, unlike that on {filled[0]}" if filled and node not in filled else ""
 

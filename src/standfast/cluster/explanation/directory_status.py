@@ -91,7 +91,7 @@ def _describe_copies(state: ClusterState, directory: Directory, base: ResourceSt
     service = state.service(directory.service)
     is_waiting = service is not None and service.state is ServiceState.STOPPED and not service.may_run_on
     is_checked = all(state.name_of(member.nodeid) in reports for member in state.members)
-    if is_waiting and is_checked and all(part.has_failed for part in parts):
+    if is_waiting and is_checked and (record or not problems) and all(part.has_failed for part in parts):
         name = directory.service.removeprefix("service:")
         return replace(
             base,

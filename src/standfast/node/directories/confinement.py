@@ -21,7 +21,7 @@ _DATABASE_FILES = {
     "PG_VERSION": "PostgreSQL",
     "ibdata1": "MariaDB or MySQL",
     "aria_log_control": "MariaDB or MySQL",
-    "data.mdb": "OpenLDAP",
+    "lock.mdb": "OpenLDAP",  # its data.mdb could be an upload from Microsoft Access
 }
 _DATABASE_DEPTH = 3
 
