@@ -24,9 +24,8 @@ def pair():
 
 def check_move(name, source, target):
     assert source.unit(name, "ActiveState") == "active"
-    eventually(
-        lambda: f"{name}: {target.name} current" in source.run("standfast", "status").stdout, within_s=WAIT_S
-    )
+    usable = f"/var/lib/{name} {target.name}: usable"
+    eventually(lambda: usable in " ".join(source.run("standfast", "status").stdout.split()), within_s=WAIT_S)
     source.write(f"/var/lib/{name}/last", "last")
     source.must("standfast", "service", "move", name, target.name, "--yes", "--wait", timeout_s=WAIT_S)
     assert target.unit(name, "ActiveState") == "active"
@@ -52,16 +51,15 @@ def test_adoption_creates_a_service_whose_data_follow(pair):
     check_move("wiki", second, first)
 
 
-def test_directories_that_are_filled_on_different_nodes_start_on_the_fuller_one(pair):
+def test_directories_that_are_filled_on_different_nodes_wait_until_one_node_has_both(pair):
     first, second = pair
     first.write("/srv/cache/small", "x")
     second.write("/srv/uploads/large", "large")
     resources = "--resource directory path=/srv/cache --resource directory path=/srv/uploads"
-    first.must(
-        *f"standfast service create files requires=quorum --wait {resources}".split(), timeout_s=WAIT_S
-    )
+    first.must(*f"standfast service create files requires=quorum {resources}".split(), timeout_s=WAIT_S)
+    eventually(lambda: "together" in first.run("standfast", "status").stdout, within_s=WAIT_S)
+    second.write("/srv/cache/small", "x")
     eventually(first.seen("/srv/uploads/large").exists, within_s=WAIT_S)
-    eventually(lambda: "vapp1-" in first.run("standfast", "directory", "set-aside").stdout, within_s=WAIT_S)
 
 
 def test_service_does_not_start_empty_while_the_node_with_its_data_cannot_copy_them(pair):

@@ -272,7 +272,12 @@ def test_one_that_refuses_everybody_is_reported(bench: Bench) -> None:
 
 @pytest.mark.parametrize(
     ("edit", "copied_paths", "address"),
-    [("/^requirepass/d", "", "127.0.0.1"), ("", "/mnt", "127.0.0.1"), ("", "", ADDRESS)],
+    [
+        ("/^requirepass/d", "", "127.0.0.1"),
+        ("", "/mnt", "127.0.0.1"),
+        ("", "", ADDRESS),
+        ("s/^requirepass.*/user default on >secret +@all/", "", ADDRESS),
+    ],
 )
 def test_cache_of_an_application_keeps_its_configured_address(
     bench: Bench, edit, copied_paths, address

@@ -48,6 +48,8 @@ _DEFAULTS = {
     "logfile": "",
     "requirepass": "",
     "protected-mode": "yes",
+    "aclfile": "",
+    "user": "",
 }
 
 
@@ -67,7 +69,7 @@ class Persistence:
         settings = _DEFAULTS | dict(_read_directives(Path(config), ())) | parse_options(options)
         self.is_aof_configured = settings["appendonly"].lower() == "yes"
         self.password = settings["requirepass"]
-        has_login = self.password or "aclfile" in settings or "user" in settings
+        has_login = self.password or settings["aclfile"] or settings["user"]
         self.refuses_remote_clients = settings["protected-mode"].lower() == "yes" and not has_login
         self.directory = Path("/", settings["dir"]) if pid is None else Path(f"/proc/{pid}/cwd").readlink()
         self.logs = (str(self.directory / settings["logfile"]),) if settings["logfile"] else ()
@@ -220,7 +222,7 @@ def parse_directives(text: str) -> Iterator[tuple[str, str]]:
         name = "".join(line.split()[:1]).lower()
         if (name == "include" or name in _DEFAULTS) and len(line) <= _LINE_CHARS_MAX:
             with suppress(ValueError):
-                _, value = shlex.split(line)
+                _, value = shlex.split(line)[: 2 if name == "user" else None]  # a user's rules follow
                 yield name, value
 
 

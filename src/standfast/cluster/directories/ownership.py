@@ -232,14 +232,14 @@ def _list_member_names(state: ClusterState) -> set[str]:
 
 
 def _explain_refused_first_owner(state: ClusterState, directory: Directory, node: str) -> str:
-    reports, sizes = collect_reports(state, directory.path), _sum_sizes(state, directory.service)
+    reports = collect_reports(state, directory.path)
     if absent := [other for other in directory.nodes if other not in reports]:
         return f"has not been compared with that on {' and '.join(absent)}"
     for sibling in (other for other in _list_known_directories(state) if other.service == directory.service):
         for other, report in collect_reports(state, sibling.path).items():
             if report.problem and other in directory.nodes:  # its size is unknown, and may be the largest
-                return f"cannot be compared with {sibling.path} on {other}: {report.problem}"
-    filled = [other for other, size in sizes.items() if size]
+                return f"waits for {other}, where {sibling.path} cannot be copied"
+    filled = [other for other, report in reports.items() if report.size]
     return f"is empty, unlike that on {filled[0]}" if filled and node not in filled else ""
 
 

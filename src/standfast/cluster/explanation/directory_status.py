@@ -9,6 +9,7 @@ from standfast.cluster.directories.ownership import (
     explain_unusable_copy,
     find_holder,
     get_directories,
+    index_unusable_copies,
 )
 from standfast.cluster.directories.records import CopyLink, CopyReport
 from standfast.cluster.state import ClusterState
@@ -88,16 +89,36 @@ def _describe_copies(state: ClusterState, directory: Directory, base: ResourceSt
     base = replace(
         base, summary=f"{path}: {', '.join(shown)}" if record and shown else "", parts=tuple(parts)
     )
-    service = state.service(directory.service)
-    is_waiting = service is not None and service.state is ServiceState.STOPPED and not service.may_run_on
-    is_checked = all(state.name_of(member.nodeid) in reports for member in state.members)
-    if is_waiting and is_checked and (record or not problems) and all(part.has_failed for part in parts):
-        name = directory.service.removeprefix("service:")
-        return replace(
-            base,
-            problem=f"no node that is online has a usable copy of {path}",
-            remedy=f"start the missing nodes, or accept older data with: standfast directory promote {name} NODE --force",
-        )
+    if blockage := _describe_blockage(state, directory):
+        return replace(base, problem=blockage[0], remedy=blockage[1])
     if problems and state.maintenance is None:
         return replace(base, problem=problems[0])
     return base
+
+
+def _describe_blockage(state: ClusterState, directory: Directory) -> tuple[str, str] | None:
+    """Return the problem and its remedy if the directory keeps its stopped service off every node."""
+    path, record = directory.path, state.directories[directory.path].record
+    service, reports = state.service(directory.service), collect_reports(state, path)
+    if service is None or service.state is not ServiceState.STOPPED or service.may_run_on:
+        return None
+    if any(state.name_of(member.nodeid) not in reports for member in state.members):
+        return None
+    force = f"standfast directory promote {directory.service.removeprefix('service:')} NODE --force"
+    if record is None and len({bool(report.size) for report in reports.values()}) > 1:
+        barred = index_unusable_copies(state)
+        causes = [barred.get((directory.service, member.nodeid), "") for member in state.members]
+        if all(" is empty, " in cause for cause in causes):
+            problem = f"no node has both the data of {path} and those of the service's other directories"
+            return problem, f"bring them together on one node, or choose a node with: {force}"
+    if not all(explain_unusable_copy(state, directory, node) for node in directory.nodes):
+        return None
+    if record is None and any(report.problem for report in reports.values()):
+        return None  # that problem is shown instead
+    if record is not None and record.owner in reports and (cause := reports[record.owner].problem):
+        return (
+            f"the copy of {path} on {record.owner}: {cause}",
+            f"repair it, or accept older data with: {force}",
+        )
+    problem = f"no node that is online has a usable copy of {path}"
+    return problem, f"start the missing nodes, or accept older data with: {force}"

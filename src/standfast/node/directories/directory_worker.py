@@ -70,6 +70,8 @@ class DirectoryWorker:
         if not self._is_loaded:
             return None
         problem = self._problem or (sender.problem if sender else "")
+        if not problem and sender and (locked := sender.find_locked_database()):
+            problem = f"the database {locked} is locked and written all the time; use its WAL mode"
         if not problem and sender and copy.tracker.lacks_watches:
             problem = "it has more directories than inotify may watch; raise fs.inotify.max_user_watches"
         return CopyStatus(
@@ -319,10 +321,11 @@ class DirectoryWorker:
     async def _check_disk(self, *, must_reload: bool) -> None:
         """Read the copy again if it is no longer the one that was loaded."""
         copy, root = self._copy, await self._probe()
-        if root is None and self._root is not None and self._phase is CopyPhase.SERVING:
+        if root is None and self._root is not None and self._sender is not None:
             # A deployment with `rsync --delete` removes the identity, and a restore may replace it.
             # A wipe gets time to end, and is not sent.
             await asyncio.sleep(PROBE_S)
+            await self._end_role()  # the next run begins with the new history
             with suppress(*FAILURES):
                 await copy.run(partial(copy.restore_identity, self._root), is_new=True)
             root = await self._probe()

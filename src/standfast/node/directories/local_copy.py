@@ -23,7 +23,7 @@ from standfast.linux.uncached_read import BYTES_MAX, read_uncached
 from standfast.node.directories import confinement
 from standfast.node.directories.confinement import CopyError
 from standfast.node.directories.rsync import require_rsync
-from standfast.node.directories.set_aside import list_set_aside, sort_replaced_files
+from standfast.node.directories.set_aside import is_empty_redis_snapshot, list_set_aside, sort_replaced_files
 from standfast.node.directories.tracker import Tracker, read_status
 from standfast.node.directories.versions import (
     DIRECTORY_VERSION,
@@ -180,12 +180,14 @@ class LocalCopy:
         self.identity = identity
 
     def restore_identity(self, root: tuple[int, int]) -> None:
-        """Write a lost identity again, if the directory still has this device and inode, and is not empty."""
+        """Write a lost identity again, if the directory still has this device and inode, and is not empty.
+
+        The files may have been wiped by mistake, so it gets no history: the other copies set aside what they lose.
+        """
         status, names = Path().stat(), (entry.name for entry in Path().iterdir())
         has_files = any(name != "lost+found" and not name.startswith(IDENTITY_FILE) for name in names)
         if self.identity and (status.st_dev, status.st_ino) == root and has_files:
-            self.store_identity(self.identity)
-            self.tracker.needs_scan = True
+            self.store_identity(replace(self.identity, history={}))
 
     def sort_replaced_files(self, history: History) -> None:
         """Empty the work directory of a pass, and set aside the files that `history` does not cover."""
@@ -222,8 +224,12 @@ class LocalCopy:
         if identity is None:
             self.check_suitability()
             names = (parent / name for parent, _, files in real.walk() for name in files)
-            statuses = (read_status(os.fsencode(name)) for name in names if name.name != IDENTITY_FILE)
-            self.size = sum(1 + status.st_size for status in statuses if status)
+            found = ((name, read_status(os.fsencode(name))) for name in names if name.name != IDENTITY_FILE)
+            self.size = sum(
+                1 + status.st_size
+                for name, status in found
+                if status and not is_empty_redis_snapshot(name, status)
+            )
         else:
             confinement.find_mount_point(real)
         return identity
@@ -237,6 +243,10 @@ class LocalCopy:
             statuses = filter(None, map(read_status, paths))
             self.size = sum(1 + status.st_size for status in statuses if not S_ISDIR(status.st_mode))
             return self.identity
+        except OSError:
+            if not identity.run:
+                raise
+            return identity  # an owner serves on, and its sender reports the error
         finally:
             self.identity = None
 

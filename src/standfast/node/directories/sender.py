@@ -17,6 +17,7 @@ from stat import S_ISDIR, S_ISREG
 from msgspec import Struct
 from msgspec.structs import replace
 
+from standfast.decoding import collapse_to_line
 from standfast.linux.files import read_file
 from standfast.node.directories import sqlite_files
 from standfast.node.directories.channel import Channel, Commit, Hello, Pass, Reply
@@ -30,6 +31,7 @@ from standfast.wire.directories import LinkStatus
 GATHER_S = 0.03  # between the first event of a batch and its collection
 HEARTBEAT_S = 1.0
 RETRY_S_MAX = 5.0
+LOCKED_MS_MAX = 30_000
 FLUSH_MS = 30_000  # how often the history in the identity file catches up
 SCAN_MS_MIN = 600_000  # between two passes over all files
 SCAN_COST_FACTOR = 2000  # that interval is at least this multiple of the time that listing them took
@@ -45,6 +47,7 @@ class _Snapshot(Struct, frozen=True):
     attributes: str = ""
     is_settled: bool = False
     next_ms: int = 0  # a large database must not be copied all the time
+    busy_ms: int = 0  # since when each attempt has failed
 
 
 class Link:
@@ -145,6 +148,12 @@ class Sender:
             for node, link in sorted(self.links.items())
         )
 
+    def find_locked_database(self) -> str:
+        """Return the name of a database of which no snapshot has been possible for a while, or ""."""
+        limit_ms = read_clock_ms() - LOCKED_MS_MAX
+        locked = (path for path, last in self._databases.copy().items() if 0 < last.busy_ms < limit_ms)
+        return collapse_to_line(next(locked, b"").decode(errors="backslashreplace"), 100)
+
     async def _await_changes(self) -> None:
         tracker, loop = self._copy.tracker, asyncio.get_running_loop()
         due_ms, descriptor = tracker.find_next_due_ms(), tracker.fileno()
@@ -177,7 +186,7 @@ class Sender:
             try:
                 paths, is_scan = await self._copy.run(partial(self._note_changes, is_final=is_final))
             except FAILURES as error:
-                self.problem, tracker.needs_scan = describe_failure(error), True
+                self.problem, tracker.needs_scan, self.changed_ms = describe_failure(error), True, now_ms
                 for link in self.links.values():
                     link.failures += 1
                 self._notify()
@@ -408,6 +417,7 @@ class Sender:
         try:
             sqlite_files.write_snapshot(path, temporary)
         except sqlite_files.DatabaseBusyError:
+            self._databases[path] = replace(last, busy_ms=last.busy_ms or now_ms)
             tracker.defer(path, min(now_ms, self._cut_ms or now_ms), read_clock_ms() + 1000)
             return ""
         except OSError as error:

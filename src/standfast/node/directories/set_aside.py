@@ -68,7 +68,7 @@ def sort_replaced_files(table: VersionTable, history: History, shelf: Path, node
     for path, status in iter_files(REPLACED):
         note, file = table.get_note(path), REPLACED / os.fsdecode(path)
         is_covered = note is not None and note.version == get_version(status) and note.is_covered_by(history)
-        if is_covered or _is_unchanged(file, status, path) or _is_empty_redis_snapshot(file, status):
+        if is_covered or _is_unchanged(file, status, path) or is_empty_redis_snapshot(file, status):
             file.unlink()
         else:
             kept.append(path)
@@ -146,8 +146,8 @@ def _merge_tree(source: Path, target: Path, suffix: str) -> list[Path]:
     return [] if chosen == target else [chosen]
 
 
-def _is_empty_redis_snapshot(file: Path, status: os.stat_result) -> bool:
-    """The Redis that a package starts on each new node saves one when the cluster stops it."""
+def is_empty_redis_snapshot(file: Path, status: os.stat_result) -> bool:
+    """Return True for a snapshot without keys, as the unused Redis on a new node saves. Raises OSError."""
     is_small = (
         file.suffix == ".rdb" and S_ISREG(status.st_mode) and status.st_size <= _EMPTY_SNAPSHOT_BYTES_MAX
     )

@@ -330,7 +330,11 @@ async def check_deployment(site, a, b, *, is_backup):
         shutil.copy(b.top / IDENTITY_FILE, release)
     await (await asyncio.create_subprocess_exec("rsync", "-a", "--delete", f"{release}/", a.top)).wait()
     await site.settle(a, b)
-    assert (b.read_files(), b.read_set_aside(), a.status.is_intact) == ({"new": b"new"}, {}, True)
+    assert (b.read_files(), b.read_set_aside(), a.status.is_intact) == (
+        {"new": b"new"},
+        {"old": b"old"},
+        True,
+    )
 
 
 @on_site
@@ -350,6 +354,17 @@ async def test_first_pass_that_deletes_a_file_needs_no_second_one(site, a, b):
     await site.serve(a, b)
     await until(lambda: any(link.synced_ms for link in a.status.links), lambda: a.status)
     assert (b.read_files(), b.before_commit) == ({}, [list])
+
+
+@on_site
+async def test_owner_with_a_path_that_is_too_long_serves_after_a_restart_and_names_it(site, a, b):
+    await site.serve(a, b)
+    await a.lose_power()
+    script = f"for n in $(seq 22); do mkdir {'p' * 200}; cd {'p' * 200}; done"
+    await (await asyncio.create_subprocess_exec("bash", "-ec", script, cwd=a.top)).wait()
+    await site.serve(a, b)
+    await until(lambda: "ppp is too long" in a.status.problem, lambda: a.status)
+    assert (a.status.is_intact, a.status.phase) == (True, CopyPhase.SERVING)
 
 
 @on_site
