@@ -71,7 +71,7 @@ class DirectoryWorker:
             return None
         problem = self._problem or (sender.problem if sender else "")
         if not problem and sender and (locked := sender.find_locked_database()):
-            problem = f"the database {locked} is locked and written all the time; use its WAL mode"
+            problem = f"the database {locked} is locked all the time; use its WAL mode"
         if not problem and sender and copy.tracker.lacks_watches:
             problem = "it has more directories than inotify may watch; raise fs.inotify.max_user_watches"
         return CopyStatus(

@@ -119,7 +119,8 @@ def _back_up(path: bytes, target: Path) -> bool:
 def _recover_copy_of_files(path: bytes, target: Path) -> None:
     """Copy a locked database as a crash would have left it, and recover the copy. Raises OSError, DatabaseBusyError.
 
-    The files belong together if the main one was not written meanwhile, and no journal was restarted.
+    The files belong together if the main one was not written meanwhile, and no journal was restarted. Without a journal
+    on the disk, half a transaction could not be undone.
     """
     copies = {path + suffix: Path(f"{target}{suffix.decode()}") for suffix in (b"", *JOURNALS)}
 
@@ -131,7 +132,7 @@ def _recover_copy_of_files(path: bytes, target: Path) -> None:
         return os.lstat(path).st_ctime_ns, heads
 
     before = identify()
-    if abs(time.time_ns() - before[0]) < _TIME_STEP_NS:
+    if len(before[1]) < 2 or abs(time.time_ns() - before[0]) < _TIME_STEP_NS:
         raise DatabaseBusyError
     try:
         for name in filter(read_status, copies):

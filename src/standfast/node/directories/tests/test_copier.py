@@ -19,7 +19,7 @@ from standfast.node.directories.channel import Channel, Commit, Hello, connect, 
 from standfast.node.directories.confinement import CopyError
 from standfast.node.directories.directory_worker import DirectoryWorker
 from standfast.node.directories.local_copy import FAILURES
-from standfast.node.directories.sqlite_files import write_snapshot
+from standfast.node.directories.sqlite_files import DatabaseBusyError, write_snapshot
 from standfast.node.directories.versions import Identity
 from standfast.wire.directories import (
     IDENTITY_FILE,
@@ -303,8 +303,8 @@ async def test_database_whose_name_leaves_no_room_for_a_journal_is_copied(site, 
     assert b.read_files() == a.read_files() != {}
 
 
-@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
-def test_database_with_an_exclusive_lock_is_copied_with_its_committed_rows(tmp_path, monkeypatch, mode):
+def copy_locked_database(tmp_path, monkeypatch, mode):
+    """Take a snapshot in the middle of a transaction."""
     statements = (
         f"PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = {mode}; PRAGMA cache_size = 1; CREATE TABLE t (n); "
         "INSERT INTO t VALUES (1); BEGIN; INSERT INTO t VALUES (zeroblob(1000000))"
@@ -315,6 +315,16 @@ def test_database_with_an_exclusive_lock_is_copied_with_its_committed_rows(tmp_p
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as program:
         program.stdout.readline()
         write_snapshot(b"app.db", tmp_path / "copy")
+
+
+def test_locked_database_without_a_journal_is_not_copied(tmp_path, monkeypatch):
+    with pytest.raises(DatabaseBusyError):
+        copy_locked_database(tmp_path, monkeypatch, "MEMORY")
+
+
+@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
+def test_locked_database_is_copied_with_its_committed_rows(tmp_path, monkeypatch, mode):
+    copy_locked_database(tmp_path, monkeypatch, mode)
     assert [file.name for file in tmp_path.glob("copy*")] == ["copy"]
     with closing(sqlite3.connect("copy")) as copy:
         assert copy.execute("SELECT * FROM t, pragma_integrity_check").fetchall() == [(1, "ok")]
