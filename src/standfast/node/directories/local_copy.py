@@ -17,7 +17,7 @@ from msgspec import json
 from msgspec.structs import replace
 
 from standfast.decoding import UnreadableError, collapse_to_line, from_json
-from standfast.linux.file_replacement import replace_file, sync_directory, write_file
+from standfast.linux.file_replacement import open_descriptor, replace_file, sync_directory, write_file
 from standfast.linux.files import read_file
 from standfast.linux.uncached_read import BYTES_MAX, read_uncached
 from standfast.node.directories import confinement
@@ -174,9 +174,19 @@ class LocalCopy:
         """Write the identity durably."""
         temporary = Path(f"{IDENTITY_FILE}.new")
         temporary.unlink(missing_ok=True)
-        write_file(temporary, json.encode(identity), 0o644, flags=os.O_EXCL)
-        temporary.rename(IDENTITY_FILE)
-        sync_directory(Path())
+        try:
+            write_file(temporary, json.encode(identity), 0o644, flags=os.O_EXCL)
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                raise
+            # A full disk is a reason to move, so its owner must be able to send. A torn identity counts as missing.
+            with open_descriptor(IDENTITY_FILE, os.O_WRONLY | os.O_NONBLOCK | os.O_SYNC) as descriptor:
+                data = json.encode(identity).ljust(os.fstat(descriptor).st_size)
+                if os.write(descriptor, data) < len(data):
+                    raise
+        else:
+            temporary.rename(IDENTITY_FILE)
+            sync_directory(Path())
         self.identity = identity
 
     def restore_identity(self, root: tuple[int, int]) -> None:

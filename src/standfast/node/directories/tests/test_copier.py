@@ -378,6 +378,21 @@ async def test_owner_with_a_path_that_is_too_long_serves_after_a_restart_and_nam
 
 
 @on_site
+async def test_owner_with_a_full_disk_sends_after_a_restart(site, a, b):
+    await asyncio.to_thread(subprocess.check_call, ("mount", "-t", "tmpfs", "-o", "size=64k", "none", a.top))
+    try:
+        await site.serve(a, b)
+        await a.lose_power()
+        with suppress(OSError):
+            (a.top / "filler").write_bytes(b"x" * 100_000)
+        await site.serve(a, b)
+        await site.settle(a, b)
+        assert b.read_files() == a.read_files() != {}
+    finally:
+        await asyncio.to_thread(subprocess.check_call, ("umount", "--lazy", a.top))
+
+
+@on_site
 async def test_standby_is_repaired_and_its_own_files_are_set_aside(site, a, b):
     """lsyncd/lsyncd#142, a file deleted on the target, and #660, directories left behind."""
     for name in ("one", "two", "three", "tree/deep/file"):
