@@ -133,6 +133,7 @@ EXCUSED = {
     "resource restart": "it changes no state that the front ends could be compared by",
     "service reload": "it needs a server that can reload, and these services are scripts",
     **dict.fromkeys(("replica adopt", "replica mirror", "replica promote", "replica reseed"), _DATA),
+    "replica follow": _DATA,
     **dict.fromkeys(("directory promote", "directory set-aside"), "it needs a copied directory"),
     **dict.fromkeys(
         (

@@ -17,8 +17,8 @@ from standfast.agents.postgresql.observation import read_newest_history
 from standfast.agents.postgresql.standby_files import find_wal_end
 from standfast.agents.postgresql.timelines import name_segment
 from standfast.agents.postgresql.wal_records import WalLayout
-from standfast.cluster.replicas.promotion_rule import contains_log
 from standfast.wire.replica_agent import ConditionKind, ReplicaReport, ReplicaState
+from standfast.wire.replica_logs import contains_log
 
 LAYOUT = WalLayout(2**20, 8192)
 SECTOR_BYTES = 512

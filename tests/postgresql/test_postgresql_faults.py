@@ -25,9 +25,9 @@ from tests.contract.agents.postgresql_copies import (
 from tests.support.waiting import eventually
 
 from standfast.agents.postgresql.standby import STUCK_S
-from standfast.cluster.replicas.promotion_rule import contains_log
 from standfast.wire.postgresql_names import derive_standby_name
 from standfast.wire.replica_agent import ConditionKind, ReplicaState
+from standfast.wire.replica_logs import contains_log
 
 pytestmark = MARKS
 

@@ -17,8 +17,8 @@ from tests.contract.agents.postgresql_copies import (  # noqa: F401 - a fixture
     run_as_postgres,
 )
 
-from standfast.cluster.replicas.promotion_rule import has_final_position
 from standfast.wire.replica_agent import ConditionKind, ReplicaReport, ReplicaState
+from standfast.wire.replica_logs import has_final_position
 from standfast.wire.replica_slots import describe_losses, has_seen_slots
 
 pytestmark = MARKS

@@ -49,6 +49,7 @@ EXCUSES = {
         "replica restore, replica upgrade, replica declare, replica revert, replica confirm"
     ),
     "it concerns only PostgreSQL's own files; tests/postgresql runs it": "replica set, replica settings",
+    "it needs a second cluster; tests/postgresql runs it": "replica follow",
     "it needs a directory resource; tests/corosync/test_directory.py runs it": "directory *",
     "it needs machines that reboot themselves; tests/corosync runs it": "node reboot, cluster rollout",
     "it needs further links, a quorum server, cluster storage or a boot server, which the test lacks": (

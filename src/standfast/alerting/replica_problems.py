@@ -101,7 +101,7 @@ def find_replacement_problems(status: Status, replica: ReplicaStatus) -> Iterato
 
 def describe_data_loss(replica: ReplicaStatus) -> WarningFields | None:
     """Return the cause and remedy for a PostgreSQL database that has no primary because data are lost or damaged."""
-    if not (replica.identity and "postgresql-replica" in replica.agents):
+    if replica.upstream or not (replica.identity and "postgresql-replica" in replica.agents):
         return None
     name = shorten_service_name(replica.service)
     states = {copy.node: copy.report.state for copy in replica.copies if copy.report}

@@ -101,7 +101,9 @@ def summarize_services(status: Status) -> list[ServiceSummary]:
 
 def count_running_services(summaries: Iterable[ServiceSummary]) -> tuple[int, int]:
     """Return how many services run, and how many are enabled. A clone without its primary does not run."""
-    enabled = [summary.condition for summary in summaries if summary.condition != ServiceCondition.DISABLED]
+    # A service that needs the primary of a standby cluster is not meant to run.
+    wanted = (summary for summary in summaries if summary.copies_wanted or summary.is_clone)
+    enabled = [summary.condition for summary in wanted if summary.condition != ServiceCondition.DISABLED]
     return enabled.count(ServiceCondition.RUNNING), len(enabled)
 
 
@@ -122,6 +124,7 @@ def _summarize_service(row: ServiceStatus, bans: Sequence[Ban]) -> ServiceSummar
         preferred_node=row.preferred_node if is_running else "",
         bans=tuple(bans),
         copies_running=int(is_running),
+        copies_wanted=int(not row.idle),
         endpoints=row.endpoints,
         resources=row.resources,
         requires=row.requires,

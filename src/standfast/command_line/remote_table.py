@@ -188,7 +188,10 @@ REMOTE_FORMS: tuple[tuple[str, RemoteForm], ...] = (
     ("standfast replica mirror", RemoteForm(
         _CONFIG, "<name> <node=disk> --mount --fstype --addresses --yes --json", dry_run="-n",
     )),
-    ("standfast replica promote", RemoteForm(_CONFIG, "<service> <node> --force --yes", dry_run="-n")),
+    ("standfast replica promote", RemoteForm(_CONFIG, "<service> <node> --site --force --yes --json", dry_run="-n")),
+    ("standfast replica follow", RemoteForm(
+        _CONFIG, "<service> --upstream --upstream-port --force --yes --json", dry_run="-n",
+    )),
     ("standfast replica reseed", RemoteForm(_CONFIG, "<service> <node> --yes", dry_run="-n")),
     ("standfast directory set-aside", RemoteForm(_CONFIG, "<id> --restore --drop --json", dry_run="-n")),
     ("standfast directory promote", RemoteForm(_CONFIG, "<service> <node> --force", dry_run="-n")),

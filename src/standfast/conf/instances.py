@@ -52,6 +52,11 @@ def get_configured_name(name: ServiceName) -> ServiceName:
     return ServiceName(f"service:{name.partition(':')[2]}") if is_primary(name) else name
 
 
+def get_upstream(service: Service) -> tuple[str, ...]:
+    """Return the hosts that a clone or one of its instances follows as a standby cluster, or () for any other service."""
+    return service.clone.replication.upstream if service.clone and service.clone.replication else ()
+
+
 def list_instances(config: Cluster) -> tuple[Service, ...]:
     """Return the instances of all services, in file order."""
     services = config.rm.services

@@ -66,11 +66,14 @@ def _build_replication(clone: Element) -> Replication | None:
     numbers = {
         "sync_standbys": read_integer(clone.get("sync_standbys") or ""),
         "max_lag": parse_amount(clone.get("max_lag") or ""),
+        "upstream_port": read_integer(clone.get("upstream_port") or ""),
     }
     return Replication(
         policy=ReplicationPolicy(policy),
         nosync=_read_nodes(clone, "nosync"),
         noread=_read_nodes(clone, "noread"),
+        upstream=_read_nodes(clone, "upstream"),
+        upstream_identity=read_keyword(clone, "upstream_identity"),
         **{name: n for name, n in numbers.items() if n is not None},
     )
 

@@ -42,6 +42,10 @@ class Replication(Struct, frozen=True, kw_only=True, gc=False):
     max_lag: int = 16 << 20  # bytes; a standby that is further behind has not caught up
     nosync: tuple[str, ...] = ()  # nodes whose copies no write waits for
     noread: tuple[str, ...] = ()  # nodes whose copies get no clients while they are secondaries
+    # A standby cluster has no primary. Its copies follow whichever of these hosts of another site is one.
+    upstream: tuple[str, ...] = ()
+    upstream_port: int = 0  # 0: that of the copies
+    upstream_identity: str = ""  # of the database; the copies follow no other
 
 
 class Clone(Struct, frozen=True, kw_only=True, gc=False):

@@ -74,11 +74,12 @@ METRICS = {
     "standfast_resource_part_state": "always 1; the state label gives the state of the part",
     "standfast_directory_lag_seconds": "how far the node's copy of a directory is behind, rounded down to 5 s",
     "standfast_replica_term": "the number of the replicated clone's term, which grows with each promotion",
+    "standfast_replica_standby_cluster": "1 if the clone follows an upstream, and so has no primary",
     "standfast_replica_failover": "1 for what a failover would mean now: safe, lossy or unavailable",
     "standfast_replica_state": "always 1; the state label gives the state of the node's copy",
     "standfast_replica_synchronous": "1 if the node's copy is a synchronous standby",
     "standfast_replica_position_bytes": "the end of the copy's log",
-    "standfast_replica_lag_bytes": "how far the standby's log is behind the primary's",
+    "standfast_replica_lag_bytes": "how far the standby's log is behind the primary's, or the upstream's",
     "standfast_replica_lag_seconds": "how far the standby's replay is behind the primary",
     "standfast_replica_replay_lag_bytes": "how much of its log the standby has not applied",
     "standfast_replica_pending_restart": "the number of the copy's settings that need a restart",
@@ -238,7 +239,8 @@ def _build_replica_samples(status: Status, cluster: Mapping[str, str]) -> Iterat
     for clone in status.replicas:
         service = {**cluster, "service": clone.service}
         yield "standfast_replica_term", service, clone.term
-        for risk in FailoverRisk:
+        yield "standfast_replica_standby_cluster", service, bool(clone.upstream)
+        for risk in () if clone.upstream else FailoverRisk:
             yield "standfast_replica_failover", {**service, "risk": risk.value}, clone.failover is risk
         for copy in clone.copies:
             if copy.node in lost and copy.node not in running.get(clone.service, ()):

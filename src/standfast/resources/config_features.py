@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from msgspec import Struct
 
 from standfast.conf.directories import index_directories
+from standfast.conf.instances import get_upstream
 from standfast.conf.model import Cluster, walk_resources
 from standfast.conf.service_attributes import list_later_attributes_in_use
 from standfast.ids import ServiceName
@@ -18,6 +19,7 @@ from standfast.wire.protocol_versions import (
     DIRECTORIES_SINCE,
     SAFE_DEFAULTS_SINCE,
     STORED_JOBS_SINCE,
+    UPSTREAM_SINCE,
 )
 
 
@@ -46,6 +48,8 @@ def list_config_features(
         )
     if index_directories(config):
         yield ConfigFeature(DIRECTORIES_SINCE, "has a directory resource")
+    if any(map(get_upstream, config.rm.services)):
+        yield ConfigFeature(UPSTREAM_SINCE, "has a standby cluster", "promote or delete it first")
 
 
 def _has_job_without_path(config: Cluster) -> bool:

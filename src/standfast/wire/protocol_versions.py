@@ -20,3 +20,4 @@ LEASE_SUSPENSION_SINCE = 8  # maintenance mode disarms the watchdog leases
 STORED_JOBS_SINCE = 8  # the last run of a scheduled job is in the durable store
 LOCAL_DATA_SINCE = 8  # a node without a service's data is not ready, yet no obstacle to its failover
 DIRECTORIES_SINCE = 8  # a directory resource has a record, which restricts the placement of its service
+UPSTREAM_SINCE = 8  # a replicated clone with an upstream has no primary, and follows another site

@@ -86,6 +86,9 @@ class ReasonCode(Enum):
         "the data on {nodes} have diverged; choose a copy with: standfast replica promote --force"
     )
     REPLICA_NO_DATA = "no copy has any data; create or restore the database on one node"
+    REPLICA_HAS_UPSTREAM = (
+        "a standby cluster has no primary; to make it the active site, run: standfast replica promote --site"
+    )
     REPLICA_NOT_IN_SYNC = (
         "the copy is not streaming, has not caught up, or is listed in nosync; see: standfast replica status"
     )

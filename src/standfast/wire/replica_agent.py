@@ -20,6 +20,14 @@ Position = Annotated[int, Meta(ge=0, le=2**63 - 1)]
 """An offset in the log of writes, in bytes."""
 
 
+class Upstream(Struct, frozen=True, kw_only=True):
+    """The other site that the copies of a standby cluster follow."""
+
+    hosts: tuple[str, ...]  # any of them may be its primary
+    port: int = 0  # 0: that of the copies
+    cluster: str = ""  # the name of the standby cluster, which distinguishes its slots from those of others
+
+
 class ReplicaOrder(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The state that one copy should reach. Nodes are given by their names in cluster.conf."""
 
@@ -47,6 +55,12 @@ class ReplicaOrder(Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_unreachable: bool = False  # the primary reports this copy as `unreachable`
     is_replaceable: bool = (
         False  # there is no primary yet, and the other copies can provide one without this copy
+    )
+
+    # For a copy of a standby cluster. The agent itself chooses `source` and `may_rebuild`.
+    upstream: Upstream | None = None
+    is_complete: bool = (
+        False  # this site has no primary, and this copy has every write that it has acknowledged
     )
 
     # For the primary, from `promote` on. Commits block if `wait_for` has fewer than `wait_count` nodes.
@@ -91,6 +105,14 @@ class StandbyLink(Struct, frozen=True):
     lag_s: Annotated[int, Meta(ge=0, le=2**33)] | None = (
         None  # how far its replay is behind, if the agent knows
     )
+
+
+class UpstreamLink(Struct, frozen=True):
+    """The primary of another site, and how far a copy of the standby cluster is behind it, in bytes and seconds."""
+
+    host: str
+    lag: Position = 0
+    lag_s: Annotated[int, Meta(ge=0, le=2**33)] | None = None
 
 
 class ConditionKind(StrEnum):
@@ -156,6 +178,8 @@ class ReplicaReport(Struct, frozen=True, kw_only=True, omit_defaults=True):
     # Since before `position` was read, the copy can receive only from the order's `source`. That holds across
     # restarts, until an order names another source.
     is_detached: bool = False
+
+    upstream: UpstreamLink | None = None  # in a standby cluster, while the other site answers as a primary
 
     # Of the primary.
     links: tuple[StandbyLink, ...] = ()

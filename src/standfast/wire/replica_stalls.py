@@ -17,7 +17,8 @@ def describe_stall(report: ReplicaReport | None) -> str:
 def list_lagging_secondaries(clone: ReplicaStatus) -> list[CopyStatus]:
     """Return the running secondaries that have not caught up with the primary yet."""
     others = (copy for copy in clone.copies if copy.report and not (copy.is_primary or copy.is_eligible))
-    return [copy for copy in others if not copy.is_ready_follower] if clone.primary else []
+    has_primary = clone.primary or any(copy.report and copy.report.upstream for copy in clone.copies)
+    return [copy for copy in others if not copy.is_ready_follower] if has_primary else []
 
 
 def measure_progress(copy: CopyStatus) -> object:

@@ -187,7 +187,7 @@ def _follow_primary(instance: Instance, settings: ArchiveSettings, state: Replic
     if order.is_primary:
         return
     restore_filter.follow_order(instance, settings.restore_command)
-    is_attached = state is ReplicaState.STREAMING and order.may_rebuild
+    is_attached = state is ReplicaState.STREAMING and order.may_rebuild and not order.upstream
     if settings.mode == "on" and is_attached and not is_recent(stamp, POLL_S):
         stamp.touch()
         conninfo = sql.build_conninfo(instance, order.source)

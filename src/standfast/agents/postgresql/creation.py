@@ -9,27 +9,13 @@ from standfast.agents.contract import Exit, OperationError
 from standfast.agents.postgresql import offline_server, recovery, staging, wal_spool
 from standfast.agents.postgresql.access_rules import HBA, IDENT
 from standfast.agents.postgresql.declared_data import mark_data
-from standfast.agents.postgresql.file_settings import AUTOMATIC
-from standfast.agents.postgresql.instance import Instance, read_text, update_file
+from standfast.agents.postgresql.instance import Instance
 from standfast.agents.postgresql.offline_server import STAGE
+from standfast.agents.postgresql.site_config import isolate_archive
 from standfast.wire.postgresql_formats import describe_unsupported_version
 from standfast.wire.steps.replacements import DataFacts, ReplaceData
 
 _INITDB_DEFAULTS = ("--data-checksums", "--locale=C.UTF-8", "--auth-local=peer", "--auth-host=scram-sha-256")
-# A clone must neither write to its original's archive, nor follow the timelines there.
-_ISOLATION = {
-    "archive_mode": "off",
-    **dict.fromkeys(
-        (
-            "archive_command",
-            "archive_library",
-            "archive_cleanup_command",
-            "restore_command",
-            "recovery_end_command",
-        ),
-        "",
-    ),
-}
 # It would otherwise consume, or drop, the original's slots on their publishers.
 _DETACH_SUBSCRIPTIONS = "update pg_catalog.pg_subscription set subenabled = false, subslotname = null\n"
 
@@ -80,8 +66,5 @@ def _run_initdb(instance: Instance, step: ReplaceData) -> Instance:
 
 def _clone_backup(instance: Instance, step: ReplaceData) -> Instance:
     staged = recovery.restore_foreign_backup(instance, step)
-    overridden = re.compile(rf"(?im)^[ \t]*({'|'.join(_ISOLATION)})\b.*\n?")
-    kept = overridden.sub("", read_text(staged.data / AUTOMATIC)).splitlines()
-    lines = (*kept, *(f"{name} = '{value}'" for name, value in _ISOLATION.items()))
-    update_file(staged.data / AUTOMATIC, "".join(f"{line}\n" for line in lines))
+    isolate_archive(staged)
     return staged

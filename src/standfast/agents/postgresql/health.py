@@ -186,7 +186,7 @@ class HealthServer(socketserver.ThreadingTCPServer):
 
     def read_link(self) -> Link:
         """Return this standby as the primary sees it."""
-        own = self._topology.read().get_follower(self._instance.order.node)
+        own = self._topology.read().followers.get(self._instance.derive_receiver_name())
         return Link(own.sync_priority > 0, own.lag) if own else Link()
 
     def build_body(self, target: str, role: str) -> dict[str, object]:

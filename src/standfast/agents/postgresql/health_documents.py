@@ -66,7 +66,7 @@ def fetch_topology(instance: Instance) -> Topology:
 
 def describe_replication(instance: Instance, topology: Topology) -> dict[str, object]:
     """Return the fields of /patroni that come from the primary."""
-    if own := topology.get_follower(instance.order.node):
+    if own := topology.followers.get(instance.derive_receiver_name()):
         return {"timeline": topology.timeline, "replication_state": own.state, "lag_seconds": own.lag_s}
     if topology.primary != instance.order.node:
         return {}

@@ -31,7 +31,8 @@ from standfast.linux.mount_table import list_mounts
 from standfast.wire.control.replicas import get_base_identity, make_declared_identity
 from standfast.wire.paths import PREFIX_VARIABLE
 from standfast.wire.postgresql_formats import CHECKPOINT_BYTES
-from standfast.wire.replica_agent import ORDER_VARIABLE, Branch, ReplicaOrder
+from standfast.wire.postgresql_names import derive_site_name, derive_standby_name
+from standfast.wire.replica_agent import ORDER_VARIABLE, Branch, ReplicaOrder, Upstream
 
 JSON_BYTES_MAX = 4 * 2**20
 HOLDING = "pgsql_tmp.standfast"  # the agent's directory on a volume; the prefix keeps it out of backups
@@ -118,6 +119,10 @@ class LocalState(Struct, kw_only=True):
     ready_slots: tuple[str, ...] = ()  # as in the report, after the last transfer
     missing_slots: tuple[str, ...] = ()
     lagging_slots: tuple[str, ...] = ()  # missing ones that can be transferred once their consumers advance
+    upstream: Upstream | None = None  # as in the last order; see upstream.py
+    upstream_slot: str = ""  # on `source`; "" if the copy has none there
+    is_complete: bool = False  # as in the last order, since the server's start
+    skips_timelines: bool = False  # the next promotion is that of a standby cluster
     problem: str = ""  # why the last seed or rewind failed
 
 
@@ -243,6 +248,15 @@ class Instance:
         if directory.is_relative_to(self.data):
             moved.config = data / directory.relative_to(self.data) / self.config.name
         return moved
+
+    def derive_receiver_name(self) -> str:
+        """Return the application name under which this copy streams from its source."""
+        upstream, node = self.state.upstream, self.order.node
+        return derive_site_name(upstream.cluster, node) if upstream else derive_standby_name(node)
+
+    def get_source_slot(self) -> str:
+        """Return this copy's slot on its source, or "" if it has none."""
+        return self.state.upstream_slot if self.state.upstream else derive_standby_name(self.order.node)
 
     def load_state(self) -> None:
         """Read the agent's state. If it is lost, the data gets a new `data_id`, so the cluster does not rely on it."""

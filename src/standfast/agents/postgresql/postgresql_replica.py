@@ -29,6 +29,7 @@ from standfast.agents.postgresql import (
     stalls,
     standby,
     stopped_wal,
+    upstream,
 )
 from standfast.agents.postgresql.conditions import (
     DROPPED_MARK,
@@ -161,7 +162,7 @@ def _reload(instance: Instance, out: TextIO) -> None:
     if not instance.find_postmaster() or processes.is_worker_running(instance, "rebuild"):
         contract.warn(out, "the copy has no server yet, and reads the files when that starts")
         return
-    if instance.is_standby():
+    if instance.is_standby() and not instance.state.upstream:
         _update_files(instance, out)
     if error := config_snapshots.check_settings(instance) or config_snapshots.check_access_files(instance):
         raise OperationError(Exit.GENERIC, f"the configuration is not valid: {error}")
@@ -312,6 +313,7 @@ def _print_report(report: ReplicaReport, out: TextIO) -> None:
 
 
 def _follow_order(instance: Instance, out: TextIO) -> ReplicaReport:
+    choice = upstream.choose_source(instance)
     with suppress(OperationError, OSError):  # a worker that does not stop is still reported
         standby.end_outdated_rebuild(instance, out)
     is_rebuilding = processes.is_worker_running(instance, "rebuild")
@@ -319,10 +321,11 @@ def _follow_order(instance: Instance, out: TextIO) -> ReplicaReport:
     try:
         _prepare_work_directory(instance)
         _publish_marks(instance)
-        report = standby.report_rebuild(instance) if is_rebuilding else _converge(instance, out)
+        report = standby.report_rebuild(instance) if is_rebuilding else _converge(instance, choice, out)
     except (OperationError, OSError) as error:
         report = ReplicaReport(problem=str(error))
     report = add_reachability(instance, add_service_conditions(instance, report))
+    report = upstream.add_upstream(report, choice)
     if not is_rebuilding:
         report = archive.maintain_archive(instance, report, out)
         leftovers.discard_outdated_stage(instance)
@@ -354,7 +357,8 @@ def _publish_marks(instance: Instance) -> None:
                 (instance.work / name).unlink()
 
 
-def _converge(instance: Instance, out: TextIO) -> ReplicaReport:
+def _converge(instance: Instance, choice: upstream.Choice, out: TextIO) -> ReplicaReport:
+    upstream.apply_choice(instance, choice)
     server = instance.find_postmaster()
     if not instance.state.data_id:
         instance.refresh_data_id()

@@ -45,6 +45,7 @@ from standfast.agents.postgresql.standby_files import inspect_standby
 from standfast.agents.postgresql.start_fallback import start_with_fallback
 from standfast.agents.postgresql.subscriptions import protect_subscriptions
 from standfast.agents.postgresql.timelines import ORIGIN_COMMENT
+from standfast.agents.postgresql.upstream import skip_timelines
 from standfast.linux.waiting import poll, wait_until
 from standfast.wire.postgresql_names import derive_standby_name
 from standfast.wire.replica_agent import (
@@ -90,7 +91,7 @@ def promote(instance: Instance, out: TextIO) -> None:
             _signal_promotion(instance)
         else:
             _request_promotion(instance)
-        state.loaded_standby_names = state.standby_names
+        state.loaded_standby_names, state.skips_timelines = state.standby_names, False
         instance.save_state()
     _await_end_of_recovery(instance, out)
     _restore_parent_history(instance)
@@ -175,6 +176,7 @@ def _prepare_timeline(instance: Instance, view: StandbyView, out: TextIO) -> Sta
         view = retry_generic_errors(read_final_view, time_left_s(instance.env), POLL_S)
     repair_summarizer(instance, timeline)
     archive.prepare_promotion(instance, timeline, view.position if view.is_from_files else view.replayed, out)
+    skip_timelines(instance, timeline)
     # The server begins the new history file with a copy of this one, including its comments.
     parent = locate_history_file(instance, timeline)
     instance.state.promotion_origin = origin = os.urandom(8).hex()

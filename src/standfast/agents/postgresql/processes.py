@@ -83,7 +83,7 @@ def _launch_standby(instance: Instance, out: TextIO) -> None:
     state.hba_file = configured["hba_file"]
     update_file(instance.data / "standby.signal", "")
     record_following(instance)
-    state.source, state.barrier = "", None
+    state.source, state.barrier, state.is_complete = "", None, False
     slots.record_primary_slots(instance)
     # If somebody promotes the server manually, its commits block.
     state.standby_names = state.loaded_standby_names = settings.format_standby_names((), 1)

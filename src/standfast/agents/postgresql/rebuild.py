@@ -23,7 +23,16 @@ from pathlib import Path
 from msgspec import Struct
 
 from standfast.agents.contract import Exit, OperationError, log_line, parameter, write_file_atomically
-from standfast.agents.postgresql import archive, history_files, layout, processes, sql, staging, wal_spool
+from standfast.agents.postgresql import (
+    archive,
+    history_files,
+    layout,
+    processes,
+    site_config,
+    sql,
+    staging,
+    wal_spool,
+)
 from standfast.agents.postgresql.instance import (
     HOLDING,
     Following,
@@ -43,7 +52,6 @@ from standfast.agents.postgresql.timelines import is_on_timeline, is_segment_of
 from standfast.decoding import from_json
 from standfast.linux.file_replacement import sync_directory
 from standfast.linux.waiting import wait_until
-from standfast.wire.postgresql_names import derive_standby_name
 from standfast.wire.replica_agent import RESEED_COMMAND, ReplicaState
 
 STALL_S_MAX = 900.0  # longest time without progress; checkpoints and the final fsync print nothing
@@ -71,6 +79,7 @@ def rebuild(instance: Instance, kind: str) -> None:
         staging.finish_move(instance)
         staging.discard_stage(instance, _LINKED_WAL)
         save_local_includes(instance)
+        site_config.save_files(instance)
         if kind == ReplicaState.REWINDING:
             _rewind(instance)
         else:
@@ -305,7 +314,7 @@ def _copy_source(
         instance.find_program("pg_basebackup", version),
         f"--pgdata={staging.create_stage(instance, 'seed')}",
         f"--dbname={sql.build_conninfo(instance, order.source)}",
-        f"--slot={derive_standby_name(order.node)}",
+        *([f"--slot={slot}"] if (slot := instance.get_source_slot()) else []),
         *("--checkpoint=fast", "--no-manifest", "--no-password", "--progress"),
     ]
     for tablespace in tablespaces:
@@ -344,7 +353,10 @@ def configure_stage(staged: Instance) -> None:
     """Make a directory start as a standby, with the primary's shared settings and this node's own."""
     update_file(staged.data / "standby.signal", "")
     wal_spool.forget_pending(staged)
-    install_config(staged)
+    if staged.order.upstream:
+        site_config.install_files(staged)
+    else:
+        install_config(staged)
     if staged.config.is_relative_to(staged.data):
         for path in list_local_includes(staged):
             path.unlink()

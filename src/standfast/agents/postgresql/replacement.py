@@ -21,6 +21,7 @@ from standfast.agents.postgresql import (
     setting_changes,
     standby,
     upgrade,
+    upstream,
 )
 from standfast.agents.postgresql.instance import JSON_BYTES_MAX, Instance, read_text, switch_user, update_file
 from standfast.agents.postgresql.offline_server import LOG
@@ -61,6 +62,8 @@ def _perform_step(instance: Instance, other: Instance, step: ReplaceData) -> Dat
             return upgrade.add_requirements(
                 instance, other, declared_data.inspect_data(instance, other, step)
             )
+        case DataAction.INSPECT_SITES:
+            return upstream.inspect_sites(instance, step)
         case DataAction.CHECK_UPGRADE:
             upgrade.check_node(instance, other, step)
         case DataAction.MIGRATE_SETTINGS:

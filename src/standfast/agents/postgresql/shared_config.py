@@ -42,6 +42,17 @@ def publish_config(instance: Instance, loaded_at: float) -> None:
 
     Files that it has not loaded yet are published too, because its successor's would otherwise replace them.
     """
+    bundle = build_bundle(instance, loaded_at)
+    if bundle in {"", read_text(instance.data / BUNDLE)}:
+        return
+    if len(bundle) > JSON_BYTES_MAX:
+        raise OperationError(Exit.GENERIC, "the configuration files exceed 3 MiB")
+    if not (snapshots.check_settings(instance) or snapshots.check_access_files(instance)):
+        update_file(instance.data / BUNDLE, bundle)
+
+
+def build_bundle(instance: Instance, loaded_at: float) -> str:
+    """Return the bundle of this copy's files, or "" if an include cannot be read. Raises OperationError."""
     paths = {name: _locate_file(instance, name) for name in _list_fixed_names(instance)}
     files = {name: read_text(path) for name, path in paths.items() if path.exists()}
     for name in files:
@@ -49,18 +60,12 @@ def publish_config(instance: Instance, loaded_at: float) -> None:
     try:
         files |= _read_tree(instance, {})[0]
     except OperationError:  # the report names the file
-        return
+        return ""
     encoded = {_check_name(name): os.fsencode(text) for name, text in files.items()}
     is_newer = any(
         _locate_file(instance, name).stat().st_mtime > loaded_at for name in files if name[-1] != "/"
     )
-    bundle = json.encode(encoded | {_HAS_INCLUDES: _NOT_LOADED if is_newer else b""}).decode()
-    if bundle == read_text(instance.data / BUNDLE):
-        return
-    if len(bundle) > JSON_BYTES_MAX:
-        raise OperationError(Exit.GENERIC, "the configuration files exceed 3 MiB")
-    if not (snapshots.check_settings(instance) or snapshots.check_access_files(instance)):
-        update_file(instance.data / BUNDLE, bundle)
+    return json.encode(encoded | {_HAS_INCLUDES: _NOT_LOADED if is_newer else b""}).decode()
 
 
 def receive_config(instance: Instance, bundle: bytes) -> bool:

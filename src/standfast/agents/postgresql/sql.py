@@ -76,13 +76,15 @@ def quote_value(value: object) -> str:
 def build_conninfo(
     instance: Instance, node: str, application: str = "standfast", passfile: str = PASSWORD_FILE
 ) -> str:
-    """Return the connection string for another copy.
+    """Return the connection string for another copy, or for a host of the upstream.
 
     With channel binding, the server proves that it knows the password, so its certificate needs no authority. libpq
     would verify it, and send a client certificate, if it found the files of these names in ~/.postgresql.
     """
+    upstream = instance.order.upstream or instance.state.upstream
+    port = (upstream.port if upstream and node in upstream.hosts else 0) or instance.port
     return (
-        f"host={quote_value(node)} port={instance.port} user={ROLE} dbname=postgres application_name={application} "
+        f"host={quote_value(node)} port={port} user={ROLE} dbname=postgres application_name={application} "
         f"passfile={quote_value(instance.work / passfile)} sslmode=require channel_binding=require gssencmode=disable "
         f"sslrootcert={_NO_FILE} sslcert={_NO_FILE} "
         "connect_timeout=10 keepalives_idle=10 keepalives_interval=5 keepalives_count=4"

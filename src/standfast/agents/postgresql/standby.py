@@ -16,6 +16,7 @@ from standfast.agents.postgresql.left_recovery import (
     record_following,
 )
 from standfast.agents.postgresql.observation import (
+    SourceUpdates,
     StandbyView,
     fetch_updates,
     observe_source,
@@ -160,7 +161,8 @@ def _report_stopped_primary(instance: Instance) -> ReplicaReport | None:
     """Return the report of a copy whose start is deferred, or None if it is time to start the server."""
     if is_recovery_deferred(instance):
         return _report_recovery(instance)
-    if instance.order.source or not is_recent(instance.work / processes.DEFERRED_MARK, DEFER_S):
+    is_needed = instance.order.source or instance.order.upstream  # the other site queries the server
+    if is_needed or not is_recent(instance.work / processes.DEFERRED_MARK, DEFER_S):
         return None
     position, timeline = stopped_wal.read_final_position(instance), instance.read_control_file().timeline
     history = read_history(instance, timeline)[-BRANCHES_MAX:]
@@ -346,7 +348,8 @@ def _copy_updates(instance: Instance, view: StandbyView) -> None:
     if is_recent(stamp, UPDATE_S) and not slots.is_transfer_urgent(instance):
         return
     stamp.touch()
-    updates = fetch_updates(instance)
+    # Another site's files and slots stay there. Its archive_command would write to its archive after a promotion here.
+    updates = SourceUpdates("", ()) if instance.order.upstream else fetch_updates(instance)
     try:
         receive_config(instance, bytes.fromhex(updates.bundle_hex))
     finally:

@@ -36,7 +36,7 @@ def start_with_fallback(instance: Instance, out: TextIO, start: Callable[[], Non
     """
     restore_withheld_files(instance)
     order = instance.order
-    if order.may_rebuild:
+    if order.may_rebuild and not order.upstream:
         fetch_config(instance, (order.source,))
     failure = _try_start(instance, start, "")
     if failure and fetch_config(instance, instance.peers):

@@ -5,6 +5,7 @@ import ipaddress
 import re
 import shlex
 from functools import partial
+from pathlib import Path
 
 from standfast.cli.admin.change import review_change
 from standfast.cli.cluster.operation import (
@@ -12,10 +13,12 @@ from standfast.cli.cluster.operation import (
     run_operation,
 )
 from standfast.cli.cluster.replacement import parse_directory, parse_text
+from standfast.cli.cluster.standby_cluster import UPSTREAM_PORT, parse_hosts, parse_port
 from standfast.cli.services.operation_runner import FORCE
 from standfast.command_line.declaration import Argument, Command, Invocation, Option, UsageError
 from standfast.operations.cluster.postgresql import AdoptPostgresql
 from standfast.operations.cluster.postgresql_creation import NewDatabase
+from standfast.wire.replica_agent import Upstream
 from standfast.wire.steps.replacements import Recovery
 
 
@@ -27,10 +30,17 @@ def _parse_address(text: str) -> str:
     return text
 
 
-def _parse_port(text: str) -> int:
-    if not re.fullmatch(r"[1-9][0-9]{0,4}", text) or int(text) >= 2**16:
-        raise ValueError("expected a port, such as 5432")
-    return int(text)
+def _read_password(path: str) -> str:
+    try:
+        with Path(path).open("rb") as file:
+            password = file.read(200).decode(errors="replace").strip()
+    except (OSError, ValueError) as error:
+        raise UsageError(f"cannot read --password-file: {error}") from None
+    if not re.fullmatch("[!-~]{16,99}", password):
+        raise UsageError(
+            "--password-file must hold only the password: 16 to 99 ASCII characters without spaces"
+        )
+    return password
 
 
 def _parse_initdb_options(text: str) -> tuple[str, ...]:
@@ -93,7 +103,7 @@ def _adopt_server(args: Invocation) -> int:
     *_SERVICE_OPTIONS,
     Option("--data <directory>", "The data directory (default: the distribution's)", convert=parse_directory),
     Option("--bindir <directory>", "PostgreSQL's programs (default: the newest)", convert=parse_directory),
-    Option("--port <port>", "PostgreSQL's port (default: 5432)", convert=_parse_port),
+    Option("--port <port>", "PostgreSQL's port (default: 5432)", convert=parse_port),
     Option(
         "--initdb <options>",
         "Options of initdb, after --data-checksums --locale=C.UTF-8",
@@ -109,8 +119,15 @@ def _adopt_server(args: Invocation) -> int:
         "PostgreSQL's restore_command for that backup (default: that of the backup tool)",
         convert=parse_text,
     ),
+    Option(
+        "--upstream <hosts>",
+        "Create a standby cluster of the primary among these hosts, separated by commas",
+        convert=parse_hosts,
+    ),
+    UPSTREAM_PORT,
+    Option("--password-file <file>", "A file with the password of standfast_replication on the upstream"),
     *OPERATION_OPTIONS,
-    exclusive=("--initdb", "--from-command"),
+    exclusive=("--initdb", "--from-command", "--upstream"),
     description="Creates the database on this node, and seeds the others. No node may have data in the directory. "
     "A database from a backup has neither the archive nor the subscriptions of its original.",
 )
@@ -119,7 +136,11 @@ def _create_database(args: Invocation) -> int:
         raise UsageError("only postgresql can be created; for disks, see: standfast replica mirror")
     if args.restore_command and not args.from_command:
         raise UsageError("--restore-command needs --from-command")
+    if bool(args.upstream) != bool(args.password_file) or (args.upstream_port and not args.upstream):
+        raise UsageError("a standby cluster needs both --upstream and --password-file")
     new = NewDatabase(
+        upstream=Upstream(hosts=args.upstream, port=args.upstream_port or 0) if args.upstream else None,
+        password=_read_password(args.password_file) if args.upstream else "",
         bindir=args.bindir or "",
         port=args.port or 5432,
         initdb_options=args.initdb or (),

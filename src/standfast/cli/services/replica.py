@@ -29,11 +29,6 @@ from standfast.wire.replica_agent import ReplicaReport
 from standfast.wire.steps.replacements import Replacement, describe_journal
 
 PROGRAM = "standfast replica"
-_COPY = (
-    Argument("<service>", "A clone with replication"),
-    Argument("<node>", "The node of the copy"),
-    Option("-n, --dry-run", "Show the copies and what would be lost, and change nothing"),
-)
 
 Command(PROGRAM, exit_status="0 on success, 1 if refused or not confirmed, 2 for a usage error.")
 
@@ -64,15 +59,8 @@ def _show_history(args: Invocation) -> int:
     return 0
 
 
-@Command(
-    f"{PROGRAM} promote",
-    *_COPY,
-    Option("--force", "Accept the loss of acknowledged writes (required)"),
-    YES,
-    description="Use this only if the data that the cluster is waiting for will not return. It does not bypass fencing. "
-    "The command waits until the promotion has begun, and the force ends with it.",
-)
-def _force_promotion(args: Invocation) -> int:
+def force_promotion(args: Invocation) -> int:
+    """Run `standfast replica promote` for one copy."""
     if not args.force:
         raise UsageError(
             "this can lose acknowledged writes and needs --force; for a switchover, use: standfast service move"
@@ -87,7 +75,9 @@ def _force_promotion(args: Invocation) -> int:
 
 @Command(
     f"{PROGRAM} reseed",
-    *_COPY,
+    Argument("<service>", "A clone with replication"),
+    Argument("<node>", "The node of the copy"),
+    Option("-n, --dry-run", "Show the copies and what would be lost, and change nothing"),
     YES,
     description="Waits until the copying has begun, and fails if the agent refuses it.",
 )
@@ -124,9 +114,7 @@ def format_replica_status(clone: ReplicaStatus, *, is_brief: bool = False) -> st
     lines = (
         f"{clone.service}: policy {clone.policy}, term {clone.term}",
         *align_columns(rows),
-        f"Failover {clone.failover}: {clone.text}"
-        if clone.primary
-        else f"No primary: {(describe_data_loss(clone) or clone).text}",
+        _describe_verdict(clone),
         *(
             f"Replication slots that a failover {effect}: {', '.join(names)}"
             for effect, names in (("keeps", clone.protected_slots), ("can lose", clone.unprotected_slots))
@@ -134,6 +122,14 @@ def format_replica_status(clone: ReplicaStatus, *, is_brief: bool = False) -> st
         ),
     )
     return "\n".join(map(replace_unprintable, lines))
+
+
+def _describe_verdict(clone: ReplicaStatus) -> str:
+    if clone.primary:
+        return f"Failover {clone.failover}: {clone.text}"
+    if clone.upstream:
+        return f"Standby cluster: {clone.text}"
+    return f"No primary: {(describe_data_loss(clone) or clone).text}"
 
 
 def format_promotions(clone: ReplicaStatus) -> str:

@@ -287,14 +287,21 @@ def render_warnings_and_notes(status: Status) -> str:
 
 
 def _list_replica_notes(status: Status) -> tuple[list[str], list[str]]:
-    """Return the notes about restores, upgrades and paused changes, and the clones that such an operation has disabled."""
+    """Return the notes about upstreams, restores, upgrades and paused changes, and the clones that those have disabled."""
     if not status.replicas:
         return [], []
     shown = {row.name for row in list_all_rows(status)}
     problems = list(replica_problems.find_paused_changes(status.services or ()))
     for replica in (replicas for replicas in status.replicas if replicas.service in shown):
         problems += replica_problems.find_replacement_problems(status, replica)
-    return [problem.text for problem in problems], replica_problems.list_stopped_for_replacement(status)
+    notes = [
+        f"{r.service}: standby cluster: {r.text}"
+        for r in status.replicas
+        if r.upstream and r.service in shown
+    ]
+    return [*notes, *(problem.text for problem in problems)], replica_problems.list_stopped_for_replacement(
+        status
+    )
 
 
 def describe_ban(ban: Ban) -> str:

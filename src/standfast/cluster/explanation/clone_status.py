@@ -4,8 +4,8 @@ from collections.abc import Collection, Iterable, Sequence
 
 from msgspec.structs import replace
 
-from standfast.conf.instances import is_copy
-from standfast.conf.policy_model import Clone, Role
+from standfast.conf.instances import get_upstream, is_copy
+from standfast.conf.policy_model import Clone, Constraint, Relation, Role
 from standfast.ids import NodeId, ServiceName
 from standfast.services.scheduler.placement import PlacementContext, Score, evaluate_nodes, get_counts
 from standfast.services.state.proposal import ServiceRequest
@@ -37,6 +37,7 @@ def add_clone_status(
     for name, copy_names in sorted(targets.copies.items()):
         clone = context.services[copy_names[0]].clone
         assert clone is not None
+        is_standby_cluster = bool(get_upstream(context.services[copy_names[0]]))
         primary_names = targets.list_instances(name, Role.PRIMARY)
         running = _list_started_nodes([rows[name] for name in copy_names])
         promoted = _list_started_nodes([rows[name] for name in primary_names])
@@ -47,8 +48,11 @@ def add_clone_status(
                     role = "secondary" if clone.primaries and row.state == "started" else "copy"
                 is_idle = is_idle and (len(running) >= clone.copies or _is_node_excluded(row.name, context))
             else:
-                is_idle = is_idle and 0 < len(running) <= len(promoted)
+                is_idle = is_idle and (is_standby_cluster or 0 < len(running) <= len(promoted))
             rows[row.name] = replace(row, service=name, role=role, idle=is_idle)
+        for follower in _list_primary_users(name, context) if is_standby_cluster else ():
+            if (row := rows[follower]).state == "stopped" and not row.under_way:
+                rows[follower] = replace(row, idle=True)
         records = get_counts(context).records
         absent = (n for n in copy_names if rows[n].idle and records[n].pinned_to not in members)
         offline = sum(_is_allowed_on_its_node(n, context) for n in absent)
@@ -60,6 +64,24 @@ def add_clone_status(
         )
         clones.append(replace(summary, planned=name in restarting))  # also while a restarted copy catches up
     return tuple(rows.values()), tuple(clones)
+
+
+def _list_primary_users(clone: ServiceName, context: PlacementContext) -> list[ServiceName]:
+    """Return the instances that cannot run without the clone's primary, directly or through each other."""
+    found: list[ServiceName] = []
+
+    def needs_primary(rule: object) -> bool:
+        if not isinstance(rule, Constraint) or not rule.required or rule.relation is Relation.SEPARATE:
+            return False
+        return rule.service in found or (rule.service == clone and rule.role is Role.PRIMARY)
+
+    while added := [
+        name
+        for name, service in context.services.items()
+        if name not in found and (service.depend in found or any(map(needs_primary, service.rules)))
+    ]:
+        found += added
+    return found
 
 
 def _list_started_nodes(rows: Sequence[ServiceStatus]) -> tuple[str, ...]:

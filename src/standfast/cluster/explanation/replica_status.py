@@ -2,28 +2,41 @@
 
 from collections.abc import Mapping
 
+from msgspec.structs import replace
+
 from standfast.cluster.explanation.failover_forecast import FailoverForecast, forecast_failover
 from standfast.cluster.explanation.fencing_limit_status import describe_fencing_limit
 from standfast.cluster.forecast.fence_forecast import forecast_fencing
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
 from standfast.cluster.replicas.conditions import describe_async_commits, find_promotion_blocker
-from standfast.cluster.replicas.promotion_rule import has_final_position, join_nodes
+from standfast.cluster.replicas.promotion_rule import join_nodes
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaSet, ReplicationRecord
+from standfast.cluster.replicas.standby_cluster import is_following
 from standfast.cluster.state import ClusterState
 from standfast.conf.policy_model import ReplicationPolicy
 from standfast.services.scheduler.operator_advice import format_service_command
 from standfast.wire.control.replicas import CopyStatus, FailoverRisk, ReplicaStatus
 from standfast.wire.ledger import NO_WRITE_LOST
+from standfast.wire.reasons import ReasonCode
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
+from standfast.wire.replica_logs import has_final_position
 from standfast.wire.replica_slots import list_lost_slots
 
 _NO_RECORD = ReplicationRecord(primary=DataCopy("", ""))
+_AWAITING_DATA = (
+    ReasonCode.REPLICA_AWAITS_ALL,
+    ReasonCode.REPLICA_AWAITS_MAJORITY,
+    ReasonCode.REPLICA_AWAITS_PRIMARY,
+    ReasonCode.REPLICA_AWAITS_STANDBYS,
+    ReasonCode.REPLICA_DIVERGED,
+)
 
 
 def list_replica_statuses(state: ClusterState) -> tuple[ReplicaStatus, ...]:
     """Return the status of each replicated clone."""
     names = (name for name in index_replicated_clones(state.config) if name in state.replicas)
-    return tuple(_build_status(state, CloneView(state, name)) for name in names)
+    views = (CloneView(state, name) for name in names)
+    return tuple(_add_upstream(_build_status(state, view), state, view) for view in views)
 
 
 def list_replica_warnings(clones: tuple[ReplicaStatus, ...]) -> list[tuple[str, str]]:
@@ -70,7 +83,7 @@ def describe_write_loss(
         return ""
     if record.promotions[-1].is_forced:
         return "the promotion was forced, so acknowledged writes may have been lost"
-    if not before.is_verified:
+    if not before.is_verified or old.has_followed:
         return ""
     last = before.reports.get(old.primary.node)
     has_taken_part = last and has_final_position(last.report) and last.report.data_id == old.primary.data_id
@@ -142,7 +155,39 @@ def _build_status(state: ClusterState, view: CloneView) -> ReplicaStatus:
         is_promotion_refused=is_promotion_refused,
         protected_slots=tuple(name for name in own.slots if name not in unprotected),
         unprotected_slots=unprotected,
+        has_own_writes=replicas.record is not None and not record.has_followed,
+        needs_force=replicas.obstacle.code in _AWAITING_DATA,
     )
+
+
+def _add_upstream(status: ReplicaStatus, state: ClusterState, view: CloneView) -> ReplicaStatus:
+    """Return the status of a standby cluster with its lag behind the upstream. Any other is returned as it is."""
+    status, replicas = replace(status, upstream=view.settings.upstream), state.replicas[view.name]
+    if not status.upstream or not replicas.is_electing:
+        return status
+    links = {
+        node: fact.report.upstream
+        for node, fact in replicas.reports.items()
+        if fact.report.upstream and has_final_position(fact.report)
+    }
+    copies = tuple(
+        replace(
+            copy,
+            is_synchronous=False,
+            is_eligible=False,
+            lag=links[copy.node].lag if copy.node in links else None,
+            lag_s=links[copy.node].lag_s if copy.node in links else None,
+        )
+        for copy in status.copies
+    )
+    streaming = [link for node, link in links.items() if is_following(replicas.reports[node].report)]
+    if best := min(streaming, key=lambda link: link.lag, default=None):
+        text = f"it follows {best.host}, and is {best.lag:,} bytes behind"
+    elif any(fact.report.upstream for fact in replicas.reports.values()):
+        text = "no copy streams from the upstream yet"
+    else:
+        text = f"it has no contact with a primary on {', '.join(status.upstream)}"
+    return replace(status, identity=view.settings.upstream_identity, copies=copies, text=text)
 
 
 def _describe_wait(state: ClusterState, replicas: ReplicaSet, view: CloneView) -> str:

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator
 
 from standfast.cluster.replicas.clone_view import CloneView, index_replicated_clones
 from standfast.cluster.replicas.forced_promotion import has_force_lapsed
-from standfast.cluster.replicas.promotion_rule import has_enough_standbys, has_final_position, join_nodes
+from standfast.cluster.replicas.promotion_rule import has_enough_standbys, join_nodes
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaSet
 from standfast.cluster.services.stop_obstacles import iter_record_obstacles
 from standfast.cluster.state import ClusterState
@@ -15,6 +15,7 @@ from standfast.services.clones.standby_condition import StandbyCondition
 from standfast.wire.control.objections import Objection
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 from standfast.wire.replica_agent import ConditionKind, ReplicaState
+from standfast.wire.replica_logs import has_final_position
 from standfast.wire.replica_stalls import describe_stall
 
 
@@ -24,7 +25,11 @@ def assess_standbys(state: ClusterState) -> dict[tuple[ServiceName, str], Standb
         (name, node): condition
         for name, clone in index_replicated_clones(state.config).items()
         for node in (clone.nodes if name in state.replicas else ())
-        if (condition := _assess_copy(state.replicas[name], node) or _assess_barrier(state, name, node))
+        if (
+            condition := _assess_follower(state.replicas[name], node)
+            if clone.settings.upstream and state.replicas[name].is_electing
+            else _assess_copy(state.replicas[name], node) or _assess_barrier(state, name, node)
+        )
     }
 
 
@@ -91,6 +96,8 @@ def list_irreplaceable_nodes(state: ClusterState, name: ServiceName, kept: Colle
     """
     view, replicas = CloneView(state, name), state.replicas[name]
     record, reports = replicas.record, {node: fact.report for node, fact in replicas.reports.items()}
+    if view.settings.upstream and (record is None or record.has_followed):
+        return []  # all writes were acknowledged at another site
     is_synchronous = view.settings.policy is not ReplicationPolicy.ASYNC
     empty = {node for node, report in reports.items() if report.state is ReplicaState.EMPTY}
     needed: list[str] = []
@@ -133,6 +140,15 @@ def _assess_barrier(state: ClusterState, name: ServiceName, node: str) -> Standb
     can_pass = own.state is ReplicaState.PRIMARY and len(record.wait_for) >= record.wait_count
     is_joining = any(copy.node == node and copy not in record.standbys for copy in record.wait_for)
     return StandbyCondition.UNKNOWN if is_joining and can_pass and not own.has_drifted else None
+
+
+def _assess_follower(replicas: ReplicaSet, node: str) -> StandbyCondition | None:
+    """A copy of a standby cluster stays usable while the upstream has no primary."""
+    report = replicas.reports[node].report if node in replicas.reports else None
+    if report is None or report.state in (ReplicaState.UNKNOWN, ReplicaState.RECOVERING):
+        return StandbyCondition.UNKNOWN
+    is_usable = node in replicas.ready_followers or (has_final_position(report) and report.upstream is None)
+    return None if is_usable else StandbyCondition.OUT_OF_SYNC
 
 
 def _assess_copy(replicas: ReplicaSet, node: str) -> StandbyCondition | None:

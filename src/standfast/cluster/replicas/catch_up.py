@@ -46,10 +46,13 @@ class CatchUp(Struct, frozen=True):
 
 def measure_backlog(replicas: ReplicaSet, order: ReplicaOrder, report: ReplicaReport) -> int | None:
     """Return the percent of a rebuild or the bytes that a secondary has left, or None if it need not catch up."""
-    if not order.may_rebuild or order.node in (*replicas.scores, *replicas.ready_followers):
+    has_primary = order.may_rebuild or report.upstream is not None
+    if not has_primary or order.node in (*replicas.scores, *replicas.ready_followers):
         return None
     if _get_activity(report).is_rebuild:
         return 100 - (report.progress or 0)
+    if report.upstream:
+        return report.upstream.lag + report.replay_lag
     primary = replicas.reports[order.source].report if order.source in replicas.reports else ReplicaReport()
     lags = {link.node: link.lag for link in primary.links}
     return lags.get(order.node, max(0, primary.position - report.position)) + report.replay_lag

@@ -60,7 +60,10 @@ class CloneView:
 
     def get_key(self, replicas: ReplicaSet, node: str) -> str | None:
         """Return the key that a current report of a copy has, or None if the copy is not running."""
-        return f"{replicas.key}/{self.copies[node].generation}" if node in self.running else None
+        if node not in self.running:
+            return None
+        # A position that was measured while the copy could receive from an upstream is not final for a promotion.
+        return f"{replicas.key}/{self.copies[node].generation}{'/upstream' if self.settings.upstream else ''}"
 
     def select_current_reports(self, replicas: ReplicaSet) -> dict[str, ReplicaReport]:
         """Return the reports that were measured under the present record, and in the present election if there is one."""

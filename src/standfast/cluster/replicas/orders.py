@@ -9,14 +9,15 @@ from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.deposed_primaries import is_deposed
 from standfast.cluster.replicas.electorates import find_majority_obstacle
 from standfast.cluster.replicas.forced_promotion import find_forced_copy
-from standfast.cluster.replicas.promotion_rule import contains_log, has_enough_standbys, has_final_position
+from standfast.cluster.replicas.promotion_rule import has_enough_standbys
 from standfast.cluster.replicas.replica_set import ReplicaSet, ReplicationRecord
 from standfast.cluster.replicas.requests import find_discarded_data
 from standfast.cluster.replicas.switchover import is_switchover_planned
 from standfast.cluster.state import ClusterState
 from standfast.conf.instances import get_configured_name, is_primary
 from standfast.ids import NodeId, ServiceName
-from standfast.wire.replica_agent import ReplicaOrder, ReplicaReport, ReplicaState
+from standfast.wire.replica_agent import ReplicaOrder, ReplicaReport, ReplicaState, Upstream
+from standfast.wire.replica_logs import contains_log, has_final_position
 from standfast.wire.replica_slots import list_lost_slots
 
 
@@ -65,6 +66,8 @@ def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrde
             order, is_dropped=all(copy.node != node for copy in (record.primary, *record.attached))
         )
         order = replace(order, is_replaceable=_is_replaceable(state, record, view, node))
+    if replicas.is_electing and view.settings.upstream:
+        return _add_upstream(order, state, view)
     if replicas.is_electing:
         forced = find_forced_copy(state, view.name) if record else None
         force = forced.data_id if forced and forced.node == node else ""
@@ -93,6 +96,21 @@ def build_order(state: ClusterState, view: CloneView, me: NodeId) -> ReplicaOrde
     return replace(order, source=record.primary.node, may_rebuild=may_rebuild, discard=discard)
 
 
+def _add_upstream(order: ReplicaOrder, state: ClusterState, view: CloneView) -> ReplicaOrder:
+    """Return the order for a copy of a standby cluster whose own primary, if it had one, has been demoted."""
+    replicas, settings = state.replicas[view.name], view.settings
+    return replace(
+        order,
+        identity=settings.upstream_identity,
+        upstream=Upstream(hosts=settings.upstream, port=settings.upstream_port, cluster=state.config.name),
+        is_complete=order.node in replicas.scores,
+        discard=find_discarded_data(replicas, order.node),
+        must_detach=view.requires_quorum,
+        is_dropped=False,
+        is_replaceable=False,
+    )
+
+
 def awaits_record(state: ClusterState, instance: ServiceName, me: NodeId) -> bool:
     """Return True for a primary role that this node must not take yet, because no durable record gives it that role."""
     name = get_configured_name(instance)
@@ -107,7 +125,9 @@ def is_report_final(order: ReplicaOrder, report: ReplicaReport) -> bool:
     if order.is_switchover:  # the preparation itself polls the primary
         is_busy = report.is_preparing or report.slots or report.missing_slots or order.missing_slots
         return order.is_primary or (has_final_position(report) and not is_busy)
-    is_idle = report.state is ReplicaState.STANDBY and not (order.source or order.is_primary)
+    is_idle = report.state is ReplicaState.STANDBY and not (
+        order.source or order.is_primary or order.upstream
+    )
     return is_idle and not report.replay_lag and (report.is_detached or not order.must_detach)
 
 

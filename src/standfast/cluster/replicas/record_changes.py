@@ -40,11 +40,12 @@ from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
-from standfast.cluster.replicas.promotion_rule import Reports, contains_log, has_final_position
+from standfast.cluster.replicas.promotion_rule import Reports
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported, ReplicationRecord
 from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.wire.control.replicas import Promotion
 from standfast.wire.replica_agent import ReplicaReport, ReplicaState
+from standfast.wire.replica_logs import contains_log, has_final_position
 
 PROMOTIONS_MAX = 16  # in a record's history
 SUPERSEDED_MAX = 16  # a copy that has missed more declarations needs a manual reseed
@@ -99,7 +100,7 @@ def record_promotion(
     ]
     record = begin_term(last, DataCopy(node, own.data_id), own.identity)
     if last is not None and last.primary == record.primary:
-        record = replace(last, term=record.term, is_forced=False, branch=None)
+        record = replace(last, term=record.term, is_forced=False, branch=None, has_followed=False)
     return change_setting(record, followers, settings)
 
 

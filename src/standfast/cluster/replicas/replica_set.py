@@ -48,6 +48,8 @@ class ReplicationRecord(Struct, frozen=True, kw_only=True):
     electorates: tuple[Electorate, ...] = ()
     # A force has chosen `primary`, which has not been seen promoted yet. See forced_promotion.py.
     is_provisional: bool = False
+    # The copies have since streamed from an upstream, so any of them may be the most advanced. See standby_cluster.py.
+    has_followed: bool = False
 
     @property
     def attached(self) -> tuple[DataCopy, ...]:

@@ -43,6 +43,7 @@ from standfast.cluster.replicas.renamed_records import (
     find_record_heir,
 )
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaReported, ReplicaSet, ReplicationRecord
+from standfast.cluster.replicas.standby_cluster import list_ready_followers, note_following
 from standfast.cluster.replicas.stored_record import (
     RESERVATION_PENDING,
     is_reservation_pending,
@@ -189,6 +190,8 @@ def _advance_record(state: ClusterState, view: CloneView) -> ClusterState:
         record = _follow_serving_primary(state, view, record)
     elif replicas.is_electing and reports.keys() - {record.primary.node}:
         record = replace(record, is_sole=False)
+    if view.settings.upstream:
+        record = note_following(record, view, reports)
     # A record that was read from a disk may be on that disk only.
     is_stored = (
         update_electorates(state, view.name, record) == replicas.record and replicas.version is not None
@@ -249,6 +252,8 @@ def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
     replicas = replace(replicas, ready_followers=ready)
     if not is_electing:
         return replace(replicas, scores=frozendict(_score_for_switchover(replicas, view)), obstacle=NO_REASON)
+    if view.settings.upstream:
+        return _update_standby_cluster(state, replicas, view)
     election, record = hold_election(state, replicas, view), replicas.record
     forced = find_forced_copy(state, view.name)
     reports = view.select_current_reports(replicas)
@@ -263,13 +268,26 @@ def _update_scores(state: ClusterState, view: CloneView) -> ReplicaSet:
     return replace(replicas, scores=frozendict(scores), obstacle=election.obstacle)
 
 
+def _update_standby_cluster(state: ClusterState, replicas: ReplicaSet, view: CloneView) -> ReplicaSet:
+    """Return the replica set with its complete copies as the scores. They matter only while no site has a primary."""
+    reports = {node: fact.report for node, fact in replicas.reports.items()}
+    has_primary = any(report.upstream for report in reports.values())
+    complete = () if has_primary else hold_election(state, replicas, view).candidates
+    return replace(
+        replicas,
+        scores=frozendict(dict.fromkeys(complete, 0)),
+        ready_followers=list_ready_followers(view, reports),
+        obstacle=ReasonCode.REPLICA_HAS_UPSTREAM(),
+    )
+
+
 def hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) -> Election:
     """Return the copies that may be promoted, or the reason to wait.
 
     No other partition may be able to write a record, and every running copy that is not frozen must have reported
-    in this election. Without a verified record that identifies the database, and after a lapsed force, all copies
-    are compared. Only the asynchronous policy accepts a loss, and not while the former primary is expected to
-    report. A wrong candidate loses acknowledged writes; a wrong obstacle prolongs the outage.
+    in this election. Without a verified record that identifies the database, and after a lapsed force or an
+    upstream, all copies are compared. Only the asynchronous policy accepts a loss, and not while the former primary
+    is expected to report. A wrong candidate loses acknowledged writes; a wrong obstacle prolongs the outage.
 
     A copy whose node cannot run agents is not awaited if the others prove that they have every acknowledged write.
     """
@@ -284,6 +302,8 @@ def hold_election(state: ClusterState, replicas: ReplicaSet, view: CloneView) ->
     if not set(silent).issubset(list_bypassed_nodes(state)):
         return Election((), ReasonCode.REPLICA_AWAITS_POSITIONS(nodes=join_nodes(silent)))
     expected = silent + _list_returning_copies(state, view, reports)
+    if record and record.has_followed:
+        record = None
     is_compared = not (replicas.is_verified and record and record.identity) or has_force_lapsed(
         state, view.name
     )

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from standfast.cluster.directories.ownership import force_owner
 from standfast.cluster.replicas.clone_view import CloneView
 from standfast.cluster.replicas.deposed_primaries import list_unfenced_primaries
-from standfast.cluster.replicas.promotion_rule import has_final_position, join_nodes
+from standfast.cluster.replicas.promotion_rule import join_nodes
 from standfast.cluster.replicas.record_changes import begin_term, declare_primary
 from standfast.cluster.replicas.replica_set import DataCopy, ReplicaRequest, ReplicaSet
 from standfast.cluster.replicas.stored_record import (
@@ -21,6 +21,7 @@ from standfast.wire.control.replicas import ChangeReplica, ReplicaAction, get_ba
 from standfast.wire.operations import Code
 from standfast.wire.reasons import NO_REASON, Reason, ReasonCode
 from standfast.wire.replica_agent import ReplicaState
+from standfast.wire.replica_logs import has_final_position
 
 
 def apply_replica_request(state: ClusterState, request: ReplicaRequest) -> ClusterState:
@@ -64,6 +65,9 @@ def _find_refusal(state: ClusterState, change: ChangeReplica) -> Reason:
         return ReasonCode.IN_MAINTENANCE()
     name = ServiceName(change.service)
     replicas = state.replicas.get(name)
+    has_upstream = replicas is not None and bool(CloneView(state, name).settings.upstream)
+    if has_upstream and change.action is not ReplicaAction.RESEED:
+        return ReasonCode.REPLICA_HAS_UPSTREAM()
     if (
         replicas is not None
         and change.action is not ReplicaAction.RESEED
@@ -76,6 +80,8 @@ def _find_refusal(state: ClusterState, change: ChangeReplica) -> Reason:
     if replicas is None or fact is None or not change.data_id or fact.report.data_id != change.data_id:
         return ReasonCode.REPLICA_UNUSABLE(node=change.node)
     view = CloneView(state, name)
+    if has_upstream and replicas.is_electing:  # the agent waits for the upstream's primary
+        return NO_REASON
     if change.action is ReplicaAction.RESEED:
         source = replicas.reports.get(view.owner or "")
         has_source = view.is_promoted and source and source.report.state is ReplicaState.PRIMARY

@@ -25,6 +25,7 @@ _PLANNED = frozenset(
         ReasonCode.BETTER_NODE,
         ReasonCode.HOME_UNDRAINED,
         ReasonCode.OWNER_MANAGER_STOPPED,
+        ReasonCode.REPLICA_HAS_UPSTREAM,
     }
 )
 

@@ -36,6 +36,9 @@ FIELDS_SINCE: dict[str, int] = {
     "CheckReport.is_physical": 8,
     "EndpointResults.stale_copies": 8,
     "ServiceRecord.stale_copies": 8,
+    **{f"Replication.{name}": 8 for name in ("upstream", "upstream_port", "upstream_identity")},
+    "ReplicationRecord.has_followed": 8,
+    "ReplicaReport.upstream": 8,
 }
 """The version that added a field to an existing record, by the encoded names of both. Each such field has a default."""
 
@@ -45,6 +48,7 @@ KINDS_SINCE: dict[str, int] = {
     "restart-resource": 8,
     "JobRequest": 8,
     "DrillResult": 8,
+    "UpstreamLink": 8,
     **dict.fromkeys(("DirectoriesReported", "DirectoryRecord", "DirectoryState", "CopyReport"), 8),
     **dict.fromkeys(("CopyLink", "CopyPhase", "SetAside"), 8),
 }

@@ -278,7 +278,7 @@ def _would_serve_without(node: str, record: ReplicationRecord, view: CloneView, 
 def _would_elect_without(node: str, replicas: ReplicaSet, view: CloneView, impaired: set[str]) -> bool:
     """Return True if a due promotion lacks only the report of `node`, and an unimpaired copy has every write."""
     role, reports = view.role, view.select_current_reports(replicas)
-    if role is None or not is_start_wanted(role):
+    if role is None or not is_start_wanted(role) or view.settings.upstream:
         return False
     if not (replicas.is_electing and replicas.is_verified) or replicas.record is None:
         return False

@@ -261,7 +261,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "ReplicationRecord": {
         **_declare(STORED, "identity term revision primary standbys guaranteed wait_for wait_count"),
         **_declare(STORED, "is_sole is_forced epoch_offset promotions superseded followers"),
-        **_declare(STORED, "deposed branch electorates is_provisional"),
+        **_declare(STORED, "deposed branch electorates is_provisional has_followed"),
     },
     "DirectoryState": {
         **_declare(STORED, "record version"),
@@ -278,6 +278,7 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     "Promotion": _declare(STORED, "term node time_s timeline position is_forced"),
     "ReplicaReported": _declare(_REPORT, "service key report lost"),
     "ReplicaReport": {
+        "upstream": _REPORT,
         **_declare(_REPORT, "state identity data_id history position replay_lag links config_digest"),
         **_declare(_REPORT, "has_passed_barrier has_drifted progress pending_restart problem conditions"),
         **_declare(_REPORT, "is_detached"),
@@ -288,5 +289,6 @@ LIFETIMES: Mapping[str, Mapping[str, Lifetime]] = {
     ),
     "Branch": _declare(_REPORT, "name start origin"),
     "StandbyLink": _declare(_REPORT, "node lag lag_s"),
+    "UpstreamLink": _declare(_REPORT, "host lag lag_s"),
 }
 """The lifetime of each field, by the names of its class and of the attribute."""

@@ -39,6 +39,9 @@ CLONE_VALUES = {
     "max_lag": (REPLICATED, "1M"),
     "nosync": (REPLICATED, "node3"),
     "noread": (REPLICATED, "node3"),
+    "upstream": (f'{REPLICATED} upstream_identity="7"', "far"),
+    "upstream_port": (f'{REPLICATED} upstream_identity="7"', "5433"),
+    "upstream_identity": (f'{REPLICATED} upstream_port="5433"', "7"),
 }
 SERVICE_VALUES = {
     "domain": "d",
@@ -51,7 +54,10 @@ SERVICE_VALUES = {
 
 
 def write_clone(clone="", service=""):
-    return f'{OTHERS}<clone {clone}><service name="db" {service}><ocf.test.server name="r" file="/r"/></service></clone>'
+    resource = '<ocf.test.server name="r" file="/r"/>'
+    if "upstream" in clone:
+        resource = '<postgresql-replica name="r" directory="/r" password="a-password-for-this-test"/>'
+    return f'{OTHERS}<clone {clone}><service name="db" {service}>{resource}</service></clone>'
 
 
 def load_clone(clone="", service="", version=1):

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from standfast.conf.checks.findings import Finding, Level, cite_line, error, warning
 from standfast.conf.checks.grammar_checks import check_flag, report_setting
+from standfast.conf.checks.replication_checks import is_upstream_host
 from standfast.conf.messaging_build import list_node_elements
 from standfast.conf.policy_build import (
     ALL,
@@ -211,7 +212,7 @@ def _check_clone(element: Element, node_count: int) -> Iterator[Finding]:
 
 def _check_replication_settings(clone: Element) -> Iterator[Finding]:
     standbys, lag = clone.get("sync_standbys"), clone.get("max_lag")
-    if {standbys, lag, *map(clone.get, ("replication", "nosync", "noread"))} == {None}:
+    if {standbys, lag, *map(clone.get, ("replication", "nosync", "noread", "upstream"))} == {None}:
         return
     if read_keyword(clone, "replication") not in tuple(ReplicationPolicy):
         yield _report_value(clone, "replication", "degrade, strict or async")
@@ -219,6 +220,10 @@ def _check_replication_settings(clone: Element) -> Iterator[Finding]:
         yield _report_value(clone, "sync_standbys", "a number of 1 or more")
     if lag is not None and not parse_amount(lag):
         yield _report_value(clone, "max_lag", "a positive number of bytes, such as 16M")
+    if not all(map(is_upstream_host, (clone.get("upstream") or "").replace(",", " ").split())):
+        yield _report_value(clone, "upstream", "host names or IP addresses, separated by commas")
+    if (port := clone.get("upstream_port")) is not None and not 0 < (read_integer(port) or 0) < 2**16:
+        yield _report_value(clone, "upstream_port", "a port, such as 5432")
 
 
 def _check_rules(group: Element, clones: Mapping[str, Clone | None]) -> Iterator[Finding]:

@@ -154,6 +154,7 @@ REMEDIES = {
     "I464": "Run `standfast service clone NAME primaries=1 replication=degrade`.",
     "I465": "Remove a node from `nosync`, or lower `sync_standbys`.",
     "I466": "Write the name as in `<clusternode>`, or remove it from `nosync` and `noread`.",
+    "I467": "Remove `upstream`, and set it with `standfast replica follow`.",
     "I450": "Use an OCF agent that has the actions `promote` and `demote`, or remove `primaries`.",
     "I451": "Use at most 64 letters, digits, dots, hyphens and underscores.",
     "I453": "Use `primary` or `secondary`.",

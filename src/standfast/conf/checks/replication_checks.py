@@ -7,7 +7,7 @@ from standfast.conf.agent_traits import Trait, select_builtin_types
 from standfast.conf.checks.findings import Finding, error, warning
 from standfast.conf.fencing.fence_agent_quirks import agent_name
 from standfast.conf.model import Cluster, ResourceElement, Service, walk_resources
-from standfast.conf.policy_model import ReplicationPolicy
+from standfast.conf.policy_model import Replication, ReplicationPolicy
 from standfast.conf.syntax.document import Element
 from standfast.conf.syntax.service_elements import iter_services_with_clones, service_name
 
@@ -83,6 +83,8 @@ def check_replication(root: Element, config: Cluster) -> Iterator[Finding]:
             yield error(
                 spot, "I463", f'<drbd-replica> in clone {name} needs two nodes and replication="degrade"'
             )
+        if problem := _describe_invalid_upstream(service, clone.replication, config):
+            yield error(spot, "I467", f"standby cluster {name} {problem}")
         for node in config.nodes:
             for method in node.methods if node.name in nodes else ():
                 if method.steps and all(agent_name(step.agent) in _STORAGE_AGENTS for step in method.steps):
@@ -92,6 +94,22 @@ def check_replication(root: Element, config: Cluster) -> Iterator[Finding]:
                         f'fence method "{method.name}" of {node.name} only cuts off shared storage, '
                         f"which does not stop the primary of {name}",
                     )
+
+
+def is_upstream_host(text: str) -> bool:
+    """Return True for a host name or an IP address. libpq would take other texts for a socket or a list."""
+    return re.fullmatch(r"[A-Za-z0-9:][A-Za-z0-9.:_-]{0,252}", text) is not None and text.count(":") != 1
+
+
+def _describe_invalid_upstream(service: Service, settings: Replication, config: Cluster) -> str:
+    if not settings.upstream:
+        return ""
+    if "postgresql-replica" not in list_resource_types(service.element):
+        return "needs a <postgresql-replica>"
+    if own := {host.lower() for host in settings.upstream} & {node.name.lower() for node in config.nodes}:
+        return f"cannot follow its own node {min(own)}"
+    is_known = re.fullmatch(r"-?[0-9]{1,20}(/[0-9a-z]{1,32})?", settings.upstream_identity)
+    return "" if is_known else "needs a valid upstream_identity"
 
 
 def list_resource_types(element: ResourceElement) -> tuple[str, ...]:

@@ -7,7 +7,7 @@ from standfast.conf.edit.endpoint_edits import add_tcp_endpoint
 from standfast.conf.edit.named_edits import Settings
 from standfast.conf.edit.node_settings import set_node
 from standfast.conf.edit.resource_edits import ResourceSpec
-from standfast.conf.edit.service_edits import create_service, list_services, set_service
+from standfast.conf.edit.service_edits import clone_service, create_service, list_services, set_service
 from standfast.conf.syntax.document import Document
 
 AGENT = "postgresql-replica"
@@ -28,6 +28,14 @@ def add_database(
     clone = {"primaries": "1", "replication": replication}
     document = create_service(document, name, clone, [ResourceSpec(AGENT, {"name": name, **settings})])
     return add_constraint(document, ConstraintSpec(name, "require", tuple(nodes)))
+
+
+def set_upstream(
+    document: Document, name: str, hosts: Sequence[str] = (), port: int = 0, identity: str = ""
+) -> Document:
+    """Make the database `name` a standby cluster of these hosts, or without any an active site."""
+    settings = {"upstream": ",".join(hosts), "upstream_port": str(port or ""), "upstream_identity": identity}
+    return clone_service(document, name, settings)
 
 
 def forbid_promotion(document: Document, name: str, nodes: Sequence[str]) -> Document:

@@ -392,6 +392,7 @@ SHAPES = {
             "max_lag": replace(OWN, spelling=Spelling.SIZE),
             "nosync": OWN,
             "noread": OWN,
+            **dict.fromkeys(("upstream", "upstream_port", "upstream_identity"), OWN),
         }
     ),
     "service/colocate": ElementSchema(_CONSTRAINT),

@@ -70,6 +70,9 @@ POLICY_ELEMENTS = {
             "max_lag": ("How many bytes a standby may be behind and still count as caught up", "16M"),
             "nosync": ("The nodes whose copies are never synchronous, separated by commas", ""),
             "noread": ("The nodes whose secondaries get no read-only clients, separated by commas", ""),
+            "upstream": ("For a standby cluster, the hosts of the other site, separated by commas", ""),
+            "upstream_port": ("PostgreSQL's port on those hosts, if it differs from that of the copies", ""),
+            "upstream_identity": ("The identity of the upstream's database", ""),
         },
     ),
     "service/colocate": ElementDescription(

@@ -13,7 +13,7 @@ from standfast.conf.agent_traits import Trait, select_builtin_types
 from standfast.conf.checks.quorum_services import list_required_services
 from standfast.conf.corosync.reload import describe_reloadable_changes
 from standfast.conf.edit.diff import diff_configurations
-from standfast.conf.instances import get_configured_name, is_primary, list_instances
+from standfast.conf.instances import get_configured_name, get_upstream, is_primary, list_instances
 from standfast.conf.model import Cluster, walk_resources
 from standfast.conf.syntax.document import Document
 from standfast.conf.syntax.parse import parse_or_report
@@ -104,7 +104,11 @@ def plan_config_update(
         services=services,
         overtaken=overtaken,
         checks=checks,
-        losses=(*plan.losses, *_iter_orphaned_endpoints(state.config, cluster)),
+        losses=(
+            *plan.losses,
+            *_iter_orphaned_endpoints(state.config, cluster),
+            *_iter_site_changes(state.config, cluster),
+        ),
     )
 
 
@@ -125,6 +129,21 @@ def _iter_orphaned_endpoints(old: Cluster, new: Cluster) -> Iterator[Loss]:
             if endpoint.address is not None and endpoint.address.host in removed:
                 text = f"would count as down, because its endpoint {endpoint.name} still checks {endpoint.address.host}"
                 yield Loss(service, f"{service.removeprefix('service:')} {text}")
+
+
+def _iter_site_changes(old: Cluster, new: Cluster) -> Iterator[Loss]:
+    """Yield a loss for each clone that gets or loses its upstream, because a plain edit does not ask the other site."""
+    before = {service.name: get_upstream(service) for service in old.rm.services}
+    for service in (service for service in new.rm.services if service.name in before):
+        name = service.name.removeprefix("service:")
+        if before[service.name] and not get_upstream(service):
+            text = f"{name} could become a second primary, which standfast replica promote --site rules out"
+            yield Loss(service.name, text)
+        elif get_upstream(service) and not before[service.name]:
+            text = (
+                f"{name} would lose the writes that its upstream lacks, which standfast replica follow checks"
+            )
+            yield Loss(service.name, text)
 
 
 def _collect_virtual_ips(cluster: Cluster) -> set[str]:

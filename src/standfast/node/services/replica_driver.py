@@ -86,7 +86,7 @@ class ReplicaDriver:
                 old, new = before.get(name), self._assignments.get(name)
                 if old != new:
                     self._wakeups[name].set()
-                if old and new and old.order.source not in {"", new.order.source}:
+                if old and new and _has_lost_source(old.order, new.order):
                     # The agent may be waiting for a dead source, which would delay the election.
                     self._services.get_copy_runner(name).cancel_replicate()
             elif self._assignments.get(name) is not None:
@@ -151,3 +151,7 @@ class ReplicaDriver:
             )
         if fact != self._get_participant().replica_reports.get(name):
             self._services.dispatch(fact)
+
+
+def _has_lost_source(old: ReplicaOrder, new: ReplicaOrder) -> bool:
+    return old.source not in {"", new.source} or old.upstream not in (None, new.upstream)

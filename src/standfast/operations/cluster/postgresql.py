@@ -26,7 +26,7 @@ from standfast.operations.cluster.context import (
     undo_on_failure,
 )
 from standfast.operations.cluster.coordinator import LocalCoordinator
-from standfast.operations.cluster.postgresql_creation import FirstData, NewDatabase
+from standfast.operations.cluster.postgresql_creation import FirstData, NewDatabase, inspect_upstream
 from standfast.operations.cluster.postgresql_standbys import Takeover, choose_policy, plan_takeover
 from standfast.operations.cluster.preflight import find_blocked_nodes, refuse_problems
 from standfast.operations.cluster.replica_progress import fetch_service_status, wait_for_standbys
@@ -112,7 +112,8 @@ class AdoptPostgresql(Struct, frozen=True, kw_only=True):
             for replica_status in replicas
             if replica_status.service == f"service:{self.name}"
         )
-        return ClusterResult(f"{self.name} is replicated on {', '.join(plan.nodes)}; {outcome}")
+        role = "a standby cluster" if self.new and self.new.upstream else "replicated"
+        return ClusterResult(f"{self.name} is {role} on {', '.join(plan.nodes)}; {outcome}")
 
 
 def _choose_nodes(context: ClusterContext, request: AdoptPostgresql) -> tuple[str, ...]:
@@ -170,7 +171,11 @@ def _plan_handover(context: ClusterContext, request: AdoptPostgresql, nodes: tup
         _refuse_omitted_members(takeover, server.setup.patroni.rest_port)
     request = replace(request, replication=request.replication or choose_policy(server))
     password, count = secrets.token_hex(16), max(1, min(server.sync_standbys, len(replicas)))
-    is_strict_later = request.replication == "strict" and len(takeover.kept) < count
+    upstream, identity = new.upstream if new else None, ""
+    if new and upstream:
+        parameters = _list_parameters(server) | {"name": request.name}
+        password, identity = new.password, inspect_upstream(context, nodes, new, parameters, server.version)
+    is_strict_later = request.replication == "strict" and len(takeover.kept) < count and not upstream
     settings = {"sync_standbys": str(count)} if count > 1 and request.replication != "async" else {}
     if request.replication == "strict" and not is_strict_later:
         settings["replication"] = "strict"
@@ -186,6 +191,10 @@ def _plan_handover(context: ClusterContext, request: AdoptPostgresql, nodes: tup
             document, request.name, takeover.list_tagged("nofailover")
         )
         document = _apply_options(request, clone_service(document, request.name, settings))
+        if upstream:
+            document = postgresql_edits.set_upstream(
+                document, request.name, upstream.hosts, upstream.port, identity
+            )
         if request.address and has_endpoints:
             return postgresql_edits.add_endpoint(document, request.name, str(server.port))
         return document
@@ -202,7 +211,7 @@ def _plan_handover(context: ClusterContext, request: AdoptPostgresql, nodes: tup
         context.reporter.warn(
             f"Patroni's REST API stops; if a load balancer checks it, add --health-port {patroni.rest_port or 'PORT'}"
         )
-    if new:
+    if new and not upstream:
         context.reporter.warn(
             f"to admit clients, add them to pg_hba.conf in {PurePath(server.config_file).parent} on the primary, "
             f"then run: standfast service reload {request.name}"
@@ -275,7 +284,8 @@ def _hand_over_servers(
         )
 
     parameters = _list_parameters(servers[own]) | {"name": request.name}
-    first = FirstData(context, own, request.new, parameters) if request.new else None
+    new = request.new
+    first = FirstData(context, own, new, parameters) if new and not new.upstream else None
 
     def undo() -> None:
         if request.name not in list_services(context.coordinator.read_config()):
@@ -291,11 +301,12 @@ def _hand_over_servers(
         if takeover.kept:
             context.reporter.report("Taking a checkpoint, and waiting for the secondaries to catch up")
         run_on(prepared, ReleaseAction.PREPARE_STANDBY)
-        run_on([own], ReleaseAction.PREPARE_STANDBY if first else ReleaseAction.PREPARE_PRIMARY)
+        run_on([own], ReleaseAction.PREPARE_STANDBY if new else ReleaseAction.PREPARE_PRIMARY)
         run_on([node for node in replicas if node not in takeover.kept], ReleaseAction.STANDBY)
-        if first:
+        if new:
             run_on([own], ReleaseAction.STANDBY)
-            first.install()
+            if first:
+                first.install()
         else:
             context.reporter.report(f"Restarting PostgreSQL on {', '.join((own, *takeover.kept))}")
             run_on(takeover.kept, ReleaseAction.STANDBY)
@@ -364,6 +375,7 @@ def _describe_plan(
 ) -> tuple[str, ...]:
     nodes = own, *replicas = list(takeover.servers)
     server, new = takeover.servers[own], request.new
+    is_standby_cluster = bool(new and new.upstream)
     verb, size = ("start", "") if new else ("restart", f"{server.size >> 20} MiB, ")
     return (
         *takeover.changes,
@@ -375,14 +387,20 @@ def _describe_plan(
         f"{verb} PostgreSQL {server.version} on {own} as service {request.name}, listening on all addresses",
         *describe_unlogged_loss(server.unlogged_tables),
         *describe_action("keep the data of the standby, and restart it on", takeover.kept),
-        "add the role standfast_replication, and allow it in pg_hba.conf over TLS",
+        *(
+            []
+            if is_standby_cluster
+            else ["add the role standfast_replication, and allow it in pg_hba.conf over TLS"]
+        ),
         "limit the WAL that a slot retains to 10% of the disk, at most 16 GB, unless max_slot_wal_keep_size is set",
         *([f"add the virtual IP {request.address} to the primary"] if request.address else []),
         *([f"add the virtual IP {request.read_address} to a standby"] if request.read_address else []),
         *([f"answer health checks on port {request.health_port}"] if request.health_port else []),
         *describe_action(
-            f"copy {server.directory} ({size}owned by {server.user}) and its settings to",
-            (node for node in replicas if node not in takeover.kept),
+            f"copy the upstream's database into {server.directory} on"
+            if is_standby_cluster
+            else f"copy {server.directory} ({size}owned by {server.user}) and its settings to",
+            nodes if is_standby_cluster else (node for node in replicas if node not in takeover.kept),
         ),
         {
             "degrade": "replicate synchronously; without a standby, writes continue",

@@ -87,15 +87,18 @@ class ReplacementPlan(ClusterPlan, frozen=True, kw_only=True):
 
 def open_database(context: ClusterContext, service: ServiceName) -> Database:
     """Read a clone's state, and connect to its nodes. Raises StandfastError unless its data can be replaced now."""
-    _require_managed(fetch_service_status(context), service)
-    return connect_database(context, service)
+    require_managed(fetch_service_status(context), service)
+    database = connect_database(context, service)
+    if database.clone.upstream:
+        raise StandfastError(str(ReasonCode.REPLICA_HAS_UPSTREAM()), code="request-failed")
+    return database
 
 
 def connect_database(context: ClusterContext, service: ServiceName) -> Database:
     """Read a clone's state, and connect to its nodes. Raises StandfastError."""
     (clone,) = fetch_replicated_clones(context.ask, service)
     status, document = fetch_service_status(context), context.coordinator.read_config()
-    resource = find_definition(document, _find_resource(document, clone.service)).element
+    resource = find_definition(document, find_resource(document, clone.service)).element
     rows = [
         service_status
         for service_status in status.services or ()
@@ -226,7 +229,7 @@ def run_on_nodes(context: ClusterContext, nodes: Sequence[str], step: ReplaceDat
 
 def build_path_edit(service: str, paths: Mapping[str, str]) -> Edit:
     """Return the edit that sets parameters of the clone's resource."""
-    return lambda document: set_resource(document, _find_resource(document, service), dict(paths))
+    return lambda document: set_resource(document, find_resource(document, service), dict(paths))
 
 
 def carry_out(
@@ -296,7 +299,7 @@ def _commit(
             journal = replace(journal, identity=while_running(journal))
         if _fetch_state(context, database)[0].term != journal.term:
             raise StandfastError(str(ReasonCode.REPLICA_TERM_CHANGED()), code="request-failed")
-        _require_managed(fetch_service_status(context), database.service)
+        require_managed(fetch_service_status(context), database.service)
         journal = _update_journal(context, database, replace(journal, has_stopped=True))
         _stop_copies(context, database)
         if while_stopped:
@@ -334,7 +337,8 @@ def _describe_unmanaged(status: Status, service: str) -> str:
     return ""
 
 
-def _require_managed(status: Status, service: str) -> None:
+def require_managed(status: Status, service: str) -> None:
+    """Raise StandfastError if the cluster would not stop or start the clone now."""
     if reason := _describe_unmanaged(status, service):
         raise StandfastError(reason, code="request-failed")
 
@@ -442,7 +446,8 @@ def _operate(context: ClusterContext, database: Database, operation: Operation) 
         )
 
 
-def _find_resource(document: Document, service: str) -> LocatedElement:
+def find_resource(document: Document, service: str) -> LocatedElement:
+    """Return the clone's postgresql-replica resource. Raises StandfastError."""
     resources = list_resources(list_services(document)[service.removeprefix("service:")])
     if found := next((resource for resource in resources if resource.element.name == AGENT), None):
         return found

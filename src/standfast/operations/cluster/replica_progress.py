@@ -48,6 +48,8 @@ def wait_for_standbys(
         }
         has_dependents = all(f"service:{name}" in started for name in dependents)
         for clone in (replicas for replicas in status.replicas if replicas.service == f"service:{service}"):
+            if clone.upstream and all(c.is_ready_follower or c.node in absent for c in clone.copies):
+                return
             for copy in clone.copies:
                 line = _format_progress(copy)
                 if copy.report and (problem := copy.report.problem):

@@ -52,7 +52,9 @@ class ChangeCopy(Struct, frozen=True, kw_only=True):
             )
         if self.action is ReplicaAction.FORCE and clone.primary:
             raise StandfastError(str(ReasonCode.REPLICA_MAY_HAVE_PRIMARY()), code="request-failed")
-        if self.action is ReplicaAction.RESEED and clone.primary in (None, node):
+        if self.action is ReplicaAction.FORCE and clone.upstream:
+            raise StandfastError(str(ReasonCode.REPLICA_HAS_UPSTREAM()), code="request-failed")
+        if self.action is ReplicaAction.RESEED and clone.primary in (None, node) and not clone.upstream:
             raise StandfastError(str(ReasonCode.REPLICA_NO_SOURCE()), code="request-failed")
         report = copies[node].report
         if self.action is ReplicaAction.FORCE and report and report.state is ReplicaState.RECOVERING:

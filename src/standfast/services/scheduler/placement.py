@@ -10,7 +10,7 @@ from enum import Enum, IntEnum
 from msgspec import Struct
 from msgspec.structs import replace
 
-from standfast.conf.instances import get_configured_name, get_copy_node, is_primary
+from standfast.conf.instances import get_configured_name, get_copy_node, get_upstream, is_primary
 from standfast.conf.model import DomainMember, FailoverDomain, Service
 from standfast.conf.policy_model import Amounts
 from standfast.ids import NodeId, ServiceName
@@ -235,6 +235,8 @@ def _add_promotion_rules(
         refusal = fit.refusal or _check_successor(record, nodeid) or check_promotion_score(scores.get(nodeid))
         if refusal and not fit.refusal and service.clone and service.clone.replication:
             refusal = ReasonCode.REPLICA_NOT_IN_SYNC()
+        if get_upstream(service):
+            refusal = ReasonCode.REPLICA_HAS_UPSTREAM()
         fits[nodeid] = replace(fit, refusal=refusal, promotion_score=scores.get(nodeid, -1))
 
 
@@ -278,6 +280,8 @@ def explain_refusal(
     refusal = make_constraints(context).find_refusals(name, (nodeid,), is_running=is_running).get(nodeid)
     if refusal is not None or not is_primary(name):
         return refusal
+    if name in context.services and get_upstream(context.services[name]):
+        return ReasonCode.REPLICA_HAS_UPSTREAM()
     return check_promotion_score(get_promotion_scores(name, context).get(nodeid, 0 if is_running else None))
 
 

@@ -51,7 +51,7 @@ class CopyStatus(Struct, frozen=True, kw_only=True):
     is_primary: bool = False
     is_synchronous: bool = False
     is_eligible: bool = False  # for a switchover, or in the current election
-    lag: int | None = None  # bytes, as the primary sees it
+    lag: int | None = None  # bytes, as the primary sees it, or behind the upstream
     lag_s: int | None = None  # of the replay
     report: ReplicaReport | None = None
     tags: tuple[str, ...] = ()  # nosync, noread
@@ -90,6 +90,9 @@ class ReplicaStatus(Struct, frozen=True, kw_only=True):
     # The primary's replication slots that a failover would keep, whichever copy is promoted, and the others.
     protected_slots: tuple[str, ...] = ()
     unprotected_slots: tuple[str, ...] = ()
+    upstream: tuple[str, ...] = ()  # the hosts that it follows as a standby cluster; `text` then says how
+    has_own_writes: bool = True  # False if it has had no primary since it last followed an upstream
+    needs_force: bool = False  # the election waits for copies that are absent, or have diverged
 
 
 def make_declared_identity(base: str, token: str) -> str:

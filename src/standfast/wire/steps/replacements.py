@@ -14,7 +14,9 @@ from standfast.wire.attributes import CLUSTER, AttributeKind, NodeAttribute
 from standfast.wire.bans import BAN_PREFIX, list_bans, make_ban_name
 from standfast.wire.control.protocol import Status
 from standfast.wire.control.replicas import ReplicaStatus
+from standfast.wire.replica_agent import Upstream
 from standfast.wire.steps.database_settings import SettingChange, SettingFacts, Settings
+from standfast.wire.upstream_sites import HostFacts
 
 JOURNAL_PREFIX = "#replacement:"
 JOURNAL_BYTES_MAX = 4096  # the limit of any attribute
@@ -78,6 +80,7 @@ class DataAction(StrEnum):
     CANCEL = "cancel"  # end the background work, and delete what it has prepared
     UNDO_CREATE = "undo-create"  # likewise, even if the data with this token have been installed
     CONFIRM = "confirm"  # delete the data that were moved aside
+    INSPECT_SITES = "inspect-sites"  # query `upstream` and `copies`; only this step has the password
     READ_SETTINGS = "read-settings"
     CHECK_SETTINGS = "check-settings"
     WRITE_SETTINGS = "write-settings"  # on the primary
@@ -133,6 +136,8 @@ class ReplaceData(
     settings: Settings = {}
     history: tuple[SettingChange, ...] = ()  # to add to the copy's own
     discarded: tuple[DiscardedPeriod, ...] = ()  # from another copy, for data that were restored in place
+    upstream: Upstream | None = None
+    copies: tuple[str, ...] = ()  # nodes
 
 
 class KeptData(Struct, frozen=True):
@@ -161,6 +166,8 @@ class DataFacts(Struct, frozen=True, kw_only=True, omit_defaults=True):
     has_own_volumes: bool = False  # which a directory with the new version in its name would not use
     obstacle: str = ""  # why new data cannot be put beside these, unless they have the step's `identity`
     settings: SettingFacts = SettingFacts()
+    hosts: tuple[HostFacts, ...] = ()  # those of the step's `upstream`, then its `copies`
+    has_config: bool = False  # this node has a postgresql.conf outside the data directory
     is_done: bool = False
     progress: str = ""
     error: str = ""

@@ -99,6 +99,7 @@ COMMANDS = {
         for name in ("attribute", "for")
     },
     "service/demand": "service set web demand.cpu=1",
+    "rm/clone@upstream": "service set db replication=strict upstream_identity=7 {}",
     "rm/service": "service set web {}",
     "rm/vm": "service create vm:guest {}",
     "service/systemd": "resource set web nginx {}",

@@ -13,8 +13,10 @@ from standfast.console.cluster_picture import ClusterPicture
 from standfast.console.pages.actions.action import NO_VALUES, Action, ActionField, Values
 from standfast.console.pages.actions.replacement_actions import iter_replacement_actions, iter_setting_actions
 from standfast.console.pages.actions.service_actions import iter_state_actions, list_service_actions
+from standfast.console.pages.actions.site_actions import iter_site_actions
 from standfast.wire.control.protocol import CloneStatus, ServiceStatus
 from standfast.wire.control.replicas import ReplicaStatus
+from standfast.wire.protocol_versions import UPSTREAM_SINCE
 
 _PRIMARIES = {"": "None: all copies are equal", "1": "1", "2": "2"}
 
@@ -28,7 +30,9 @@ def list_clone_actions(
     name, label = service.name, service.name.removeprefix("service:")
     if replica := next((replicas for replicas in cluster.status.replicas if replicas.service == name), None):
         actions = tuple(_iter_replica_actions(replica, values.get("node", "")))
-        if AGENT in replica.agents:
+        if AGENT in replica.agents and cluster.status.protocol >= UPSTREAM_SINCE:
+            actions += tuple(iter_site_actions(replica, values))
+        if AGENT in replica.agents and not replica.upstream:
             actions += tuple(iter_replacement_actions(cluster.status, replica, values))
             actions += tuple(iter_setting_actions(replica, values))
         return actions
@@ -106,13 +110,14 @@ def _iter_forced_promotion(cluster: ClusterPicture, clone: CloneStatus, node: st
 
 
 def _iter_replica_actions(replica: ReplicaStatus, node: str) -> Iterator[Action]:
-    """Yield a reseed if the clone has a primary, and otherwise a forced promotion."""
+    """Yield a reseed if the clone has a primary or an upstream, and otherwise a forced promotion."""
     name, label = replica.service, replica.service.removeprefix("service:")
     secondaries = {copy.node: copy.node for copy in replica.copies if copy.node != replica.primary}
     if not secondaries:
         return
     fields = (ActionField(name="node", label="Node", choices=secondaries, is_required=True),)
-    if replica.primary:
+    if replica.primary or replica.upstream:
+        source = replica.primary or "the upstream"
         yield Action(
             key="reseed",
             name=name,
@@ -120,7 +125,7 @@ def _iter_replica_actions(replica: ReplicaStatus, node: str) -> Iterator[Action]
             title=f"Reseed a secondary of {label}",
             arguments=("standfast", "replica", "reseed", name, node, "--yes"),
             fields=fields,
-            notes=(f"The secondary's data is replaced with a copy of the primary's on {replica.primary}.",),
+            notes=(f"The secondary's data is replaced with a copy of the primary's on {source}.",),
             acknowledgement=f"I understand that the data of {label} on {node} will be deleted",
             is_grave=True,
         )
