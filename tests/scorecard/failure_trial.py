@@ -214,6 +214,9 @@ class _Measurement:
             self._lab.power_off(self._lab.get_node(words[3]))
         if words[1:3] in (["fence", "confirm"], ["fence", "node"]) or "--force" in words:
             words.append("--yes")
+        if words[1:] == ["directory", "set-aside"]:  # it only lists them
+            drop = "grep -o '^vapp[^ ]*' | xargs -I ID standfast directory set-aside ID --drop --yes"
+            words = ["sh", "-c", f"{advice.command} | {drop}"]
         node = self._lab.get_node(advice.node) if advice.node else self._find_console()
         with suppress(subprocess.TimeoutExpired):
             result = node.run("timeout", str(REMEDY_S_MAX), *words, timeout_s=REMEDY_S_MAX + 5)
