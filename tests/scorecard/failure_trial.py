@@ -215,7 +215,7 @@ class _Measurement:
         if words[1:3] in (["fence", "confirm"], ["fence", "node"]) or "--force" in words:
             words.append("--yes")
         if words[1:] == ["directory", "set-aside"]:  # it only lists them
-            drop = "grep -o '^vapp[^ ]*' | xargs -I ID standfast directory set-aside ID --drop --yes"
+            drop = "grep -o '^vapp[^ ]*' | xargs -I ID standfast directory set-aside ID --drop"
             words = ["sh", "-c", f"{advice.command} | {drop}"]
         node = self._lab.get_node(advice.node) if advice.node else self._find_console()
         with suppress(subprocess.TimeoutExpired):

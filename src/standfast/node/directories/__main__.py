@@ -109,8 +109,9 @@ class Copier:
             )
             if line != last or loop.time() - written_s >= HEARTBEAT_S:
                 last, written_s = line, loop.time()
-                sys.stdout.buffer.write(line + b"\n")
-                sys.stdout.buffer.flush()
+                with suppress(BrokenPipeError):  # the daemon has ended, and so do the orders
+                    sys.stdout.buffer.write(line + b"\n")
+                    sys.stdout.buffer.flush()
 
     async def _connect(self, node: str) -> Channel:
         orders = self._orders
