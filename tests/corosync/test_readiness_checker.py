@@ -46,7 +46,7 @@ mkdir -p /srv/pages /srv/web /t /etc/guests
 echo '<domain type="qemu"><name>guest1</name></domain>' >/etc/guests/guest1.xml
 for file in /etc/init.d/reports /etc/init.d/httpd /usr/local/bin/reports /usr/local/sbin/ipvsadm /usr/local/sbin/iscsiadm \
   /usr/local/sbin/rpc.nfsd /usr/local/sbin/rpc.mountd /usr/local/sbin/exportfs /usr/local/bin/wiki \
-  /usr/bin/aws /usr/bin/hcloud /usr/local/bin/nsupdate; do
+  /usr/local/bin/shop-report /usr/bin/aws /usr/bin/hcloud /usr/local/bin/nsupdate; do
   cp /bin/true $file
 done
 printf '#!/bin/sh\necho "<config><resource name=\\"r0\\"/></config>"\n' >/usr/local/sbin/drbdadm
