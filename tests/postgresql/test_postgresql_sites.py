@@ -4,7 +4,6 @@ import json
 import shutil
 from pathlib import Path
 
-import pytest
 from tests.postgresql.test_postgresql_adoption import DATA
 from tests.postgresql.two_sites import EAST, PROMOTE, WEST, build_follow_command, open_two_sites
 from tests.processes.agents.ocf_cluster import MARKS
@@ -12,7 +11,6 @@ from tests.processes.agents.ocf_cluster import MARKS
 pytestmark = MARKS
 
 
-@pytest.mark.system
 def test_sites_are_switched_without_a_loss_and_a_failed_one_returns_by_a_rewind() -> None:
     with open_two_sites() as sites:
         sites.adopt_first_site()
