@@ -25,7 +25,7 @@ from standfast.wire.directories import IDENTITY_FILE, SetAside
 WORK = Path(f"{IDENTITY_FILE}.pass")  # exists only during a pass, and after an interrupted one
 REPLACED = WORK / "replaced"
 RESERVE_BYTES_MAX = 1024**3
-# The header, the auxiliary fields and the checksum, without any database. Source: Redis, rdb.c.
+# The header, the auxiliary fields and the checksum, without any database, as Redis 7.0 writes them.
 _EMPTY_REDIS_SNAPSHOT = re.compile(
     rb"(?:REDIS|VALKEY)[0-9]+(?:\xfa[\x01-\x1f][-a-z]+(?:\xc0.|\xc1..|\xc2.{4}|[\x01-\x1f][.0-9]+))*\xff.{8}",
     re.DOTALL,
